@@ -1,19 +1,21 @@
 //! Sorts slices and fills B-trees with little machine code.
 //!
-//! The standard library compiles its sort again for each element type and each closure, and `collect` into a B-tree sorts too. These
-//! copies would be a large part of the build. Use this module unless a profile shows that the call matters.
+//! The standard library compiles its sort again for each element type and each closure, and
+//! `collect` into a B-tree sorts too. These copies would be a large part of the build. Use this
+//! module unless a profile shows that the call matters.
 
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
 };
 
-/// Stable sorts that all share one compiled sort. They sort the positions of the elements, and then move each element once.
+/// Stable sorts that all share one compiled sort. They sort the positions of the elements, and then
+/// move each element once.
 pub(crate) trait StableSort<T> {
     fn stable_sort_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);
 
     fn stable_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
-        self.stable_sort_by(|one, other| key(one).cmp(&key(other)));
+        self.stable_sort_by(|a, b| key(a).cmp(&key(b)));
     }
 
     fn stable_sort(&mut self)

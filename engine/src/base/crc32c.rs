@@ -6,7 +6,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 
 const ALGORITHM: CrcAlgorithm = CrcAlgorithm::Crc32Iscsi;
 
-/// The checksum of `bytes`.
+/// Returns the checksum of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
     extend(0, bytes)
 }
@@ -19,11 +19,13 @@ pub fn extend(crc: u32, bytes: &[u8]) -> u32 {
     low_half(digest.finalize())
 }
 
-/// Combines the checksums of two adjacent pieces. `second_len_bytes` is the length of the second piece.
+/// Returns the checksum of two adjacent pieces of data, given the checksum of each piece and the
+/// length of the second.
 pub fn combine(first: u32, second: u32, second_len_bytes: u64) -> u32 {
-    // Appending n bits multiplies the earlier polynomial by x^n. crc-fast's own function squares matrices for this,
-    // which is twenty times as slow, and thousands of parts are combined in one thread.
-    times(power_of_bytes(second_len_bytes), first) ^ second
+    // Appending n bits multiplies the earlier polynomial by x^n. crc-fast's own function squares
+    // matrices for this, which is twenty times as slow, and thousands of parts are combined in one
+    // thread.
+    multiply(shift_factor(second_len_bytes), first) ^ second
 }
 
 /// The polynomial without its highest term, with reversed bits as in the checksum.
@@ -31,20 +33,20 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// The polynomial 1, the neutral element of the multiplication.
 const ONE: u32 = 1 << 31;
 
-/// x to the powers 1, 2, 4, 8 and so on. After 31 entries they repeat, because the order of x modulo this polynomial,
-/// which is x + 1 times a primitive polynomial, is 2^31 − 1.
+/// x to the powers 1, 2, 4, 8 and so on. After 31 entries they repeat, because the order of x
+/// modulo this polynomial, which is x + 1 times a primitive polynomial, is 2^31 − 1.
 const POWERS: [u32; 31] = {
     let mut powers = [ONE >> 1; 31];
-    let mut at = 1;
-    while at < powers.len() {
-        powers[at] = times(powers[at - 1], powers[at - 1]);
-        at += 1;
+    let mut i = 1;
+    while i < powers.len() {
+        powers[i] = multiply(powers[i - 1], powers[i - 1]);
+        i += 1;
     }
     powers
 };
 
-/// Product of two polynomials modulo [`POLYNOMIAL`].
-const fn times(a: u32, mut b: u32) -> u32 {
+/// Multiplies two polynomials modulo [`POLYNOMIAL`]. The highest bit is the coefficient of x^0.
+const fn multiply(a: u32, mut b: u32) -> u32 {
     let (mut product, mut bit) = (0, ONE);
     while bit != 0 {
         if a & bit != 0 {
@@ -56,30 +58,33 @@ const fn times(a: u32, mut b: u32) -> u32 {
     product
 }
 
-/// [`power_of_bytes`] for each value of each byte of a length. A scan combines the checksums of millions of short pieces.
+/// Entry `[i][b]` is the [`shift_factor`] of the length `b * 256^i`. The table is precomputed
+/// because a scan combines the checksums of millions of short pieces.
 static BYTE_POWERS: [[u32; 256]; 8] = {
-    let (mut powers, mut at) = ([[ONE; 256]; 8], 0);
-    while at < 8 * 255 {
-        let (place, byte) = (at / 255, at % 255);
+    let (mut powers, mut i) = ([[ONE; 256]; 8], 0);
+    while i < 8 * 255 {
+        let (place, byte) = (i / 255, i % 255);
         // Skip three entries, because a byte has 2^3 bits.
         powers[place][byte + 1] =
-            times(powers[place][byte], POWERS[(3 + 8 * place) % POWERS.len()]);
-        at += 1;
+            multiply(powers[place][byte], POWERS[(3 + 8 * place) % POWERS.len()]);
+        i += 1;
     }
     powers
 };
 
-/// x to the power of the number of bits in `bytes` bytes.
-fn power_of_bytes(bytes: u64) -> u32 {
-    let places = BYTE_POWERS.iter().zip(bytes.to_le_bytes()).filter(|(_, byte)| *byte != 0);
-    places.map(|(powers, byte)| powers[usize::from(byte)]).reduce(times).unwrap_or(ONE)
+/// Returns x^(8 * `len_bytes`), the factor by which appending that many bytes multiplies a
+/// checksum. It is the product of one table entry for each byte of the length.
+fn shift_factor(len_bytes: u64) -> u32 {
+    let digits = BYTE_POWERS.iter().zip(len_bytes.to_le_bytes()).filter(|(_, byte)| *byte != 0);
+    digits.map(|(powers, byte)| powers[usize::from(byte)]).reduce(multiply).unwrap_or(ONE)
 }
 
 fn low_half(value: u64) -> u32 {
     (value & u64::from(u32::MAX)) as u32
 }
 
-/// The checksum of a piece of data and its length. Adjacent pieces can be computed in parallel and joined.
+/// The checksum of a piece of data and its length. Adjacent pieces can be computed in parallel and
+/// joined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Crc32c {
     value: u32,
@@ -87,12 +92,12 @@ pub struct Crc32c {
 }
 
 impl Crc32c {
-    /// The checksum of no data.
+    /// Returns the checksum of no data.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A piece whose checksum is known.
+    /// Wraps the checksum of `len_bytes` bytes that was computed earlier.
     pub(crate) fn known(value: u32, len_bytes: u64) -> Self {
         Self { value, len_bytes }
     }
@@ -107,13 +112,13 @@ impl Crc32c {
         self.len_bytes += bytes.len() as u64;
     }
 
-    /// Appends the data of `next`.
+    /// Extends the checksum as if the data that `next` covers had been appended.
     pub fn join(&mut self, next: &Crc32c) {
         self.value = combine(self.value, next.value, next.len_bytes);
         self.len_bytes += next.len_bytes;
     }
 
-    /// The checksum so far.
+    /// Returns the checksum of the data so far.
     pub fn value(&self) -> u32 {
         self.value
     }

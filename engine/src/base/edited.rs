@@ -1,6 +1,7 @@
-//! Files that people edit and name: keys, certificates, configurations and manifests.
+//! Reads the files that users edit by hand: keys, certificates, configurations and manifests.
 //!
-//! This module turns their bytes into text, whatever an editor has added, and recognises private keys.
+//! This module turns their bytes into text, whatever an editor has added, and recognises private
+//! keys.
 
 use std::{
     fs::File,
@@ -11,34 +12,37 @@ use std::{
 use encoding_rs::UTF_8;
 use serde_json::Value;
 
-/// Whether the text that begins with `bytes` contains a private key, or the keys that encrypt the values of an API server.
+/// Whether the text that begins with `bytes` contains a private key, or the keys that encrypt the
+/// values of an API server.
 pub(crate) fn has_private_key(bytes: &[u8]) -> bool {
-    const BEGINNINGS: [&str; 4] =
+    const KEY_PREFIXES: [&str; 4] =
         ["AGE-SECRET-KEY-", "AGE-PLUGIN-", "PuTTY-User-Key-File-", "client-key-data:"];
-    let is_key = |line: &str| {
-        BEGINNINGS.iter().any(|beginning| line.starts_with(beginning))
+    let is_key_line = |line: &str| {
+        KEY_PREFIXES.iter().any(|prefix| line.starts_with(prefix))
             || (line.contains("-----BEGIN ") && line.contains("PRIVATE KEY"))
     };
 
-    // A db or a report may quote a key among its values.
+    // A db or an HTML report may quote a key among its values, but is not a key file.
     let text = lossy_text(bytes);
     let is_other_format = text.contains('\0') || text.starts_with("<!DOCTYPE html>");
     !is_other_format
-        && (lines(&text).any(|(_, line)| is_key(line)) || is_encryption_configuration(&text))
+        && (lines(&text).any(|(_, line)| is_key_line(line)) || is_encryption_configuration(&text))
 }
 
 /// Whether the top-level `kind` is that of an API server's encryption configuration. YAML is judged
 /// by its lines, so that a file with a syntax error counts too.
 fn is_encryption_configuration(text: &str) -> bool {
-    let is_its_kind = |kind: &str| kind.contains("EncryptionConfig");
+    let is_encryption_kind = |kind: &str| kind.contains("EncryptionConfig");
     match serde_json::from_str::<Value>(text) {
-        Ok(json) => json["kind"].as_str().is_some_and(is_its_kind),
-        Err(_) => text.lines().filter_map(|line| line.strip_prefix("kind:")).any(is_its_kind),
+        Ok(json) => json["kind"].as_str().is_some_and(is_encryption_kind),
+        Err(_) => {
+            text.lines().filter_map(|line| line.strip_prefix("kind:")).any(is_encryption_kind)
+        }
     }
 }
 
-/// Reads a text file as [`lossy_text`] does. It stops after 16 MiB, which is many times the CAs of a
-/// whole system, because the path may be that of a backup or a device by mistake.
+/// Reads a text file as [`lossy_text`] does. It stops after 16 MiB, which is many times the CAs of
+/// a whole system, because the path may be that of a backup or a device by mistake.
 ///
 /// # Errors
 /// If the file cannot be read.
@@ -53,22 +57,24 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The mark is removed,
 /// and a bare CR becomes LF. Invalid bytes, such as a comment in Latin-1, become U+FFFD.
 pub fn lossy_text(bytes: &[u8]) -> String {
-    without_bare_returns(&UTF_8.decode(bytes).0)
+    normalize_line_ends(&UTF_8.decode(bytes).0)
 }
 
 /// Like [`lossy_text`], but returns `None` if there are invalid bytes.
 pub(crate) fn strict_text(bytes: &[u8]) -> Option<String> {
     let (text, _encoding, has_invalid_bytes) = UTF_8.decode(bytes);
-    (!has_invalid_bytes).then(|| without_bare_returns(&text))
+    (!has_invalid_bytes).then(|| normalize_line_ends(&text))
 }
 
-/// systemd and YAML end a line at a CR. For systemd, LF CR is one line end.
-fn without_bare_returns(text: &str) -> String {
+/// Replaces LF CR and a bare CR with LF, and keeps CR LF. Both systemd and YAML end a line at a CR,
+/// and systemd takes LF CR for a single line end.
+fn normalize_line_ends(text: &str) -> String {
     let parts = text.split("\r\n").map(|part| part.replace("\n\r", "\n").replace('\r', "\n"));
     Vec::from_iter(parts).join("\r\n")
 }
 
-/// Removes what nobody sees at the ends of `line`: blanks, and the characters without width that come with pasted text.
+/// Trims white space from both ends of `line`, and also the zero-width characters that come with
+/// pasted text.
 pub(crate) fn trimmed(line: &str) -> &str {
     line.trim_matches(|letter: char| {
         letter.is_whitespace()

@@ -1,7 +1,7 @@
 //! Ids of members and clusters, as all of etcd's formats use them.
 //!
-//! Both are 64 bits of a SHA-1 hash. Like etcd, this module prints them as lower-case hex without padding. The numbers
-//! in the names of raft's files are also hex, but padded.
+//! Both are 64 bits of a SHA-1 hash. Like etcd, this module prints them as lower-case hex without
+//! padding. The numbers in the names of raft's files are also hex, but padded.
 
 use std::fmt;
 use std::hash::Hasher as _;
@@ -29,7 +29,8 @@ macro_rules! id {
             }
         }
 
-        /// Serialised as a hex string, because many JSON readers lose precision above 2^53.
+        /// An id is serialised as a hex string, because many JSON readers lose precision above
+        /// 2^53.
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
@@ -56,27 +57,30 @@ macro_rules! id {
 }
 
 id! {
-    /// Id of a member (raft calls it a node id). 0 means "no member" and is never assigned.
+    /// Identifies a member. Raft calls this a node id. 0 means "no member" and is never assigned.
     MemberId
 }
 id! {
-    /// Id of a cluster.
+    /// Identifies a cluster.
     ClusterId
 }
 
-/// Parses `<16 digits>-<16 digits>` in lower-case hex: the two numbers in the names of etcd's raft files.
+/// Parses `<16 digits>-<16 digits>` in lower-case hex: the two numbers in the names of etcd's raft
+/// files.
 pub(crate) fn hex_pair(text: &str) -> Option<(u64, u64)> {
     let (first, second) = text.split_once('-')?;
-    Some((hex_16(first)?, hex_16(second)?))
+    Some((parse_padded_hex(first)?, parse_padded_hex(second)?))
 }
 
-fn hex_16(text: &str) -> Option<u64> {
-    let digits = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    if text.len() == 16 && digits { u64::from_str_radix(text, 16).ok() } else { None }
+/// Parses exactly 16 lower-case hex digits.
+fn parse_padded_hex(text: &str) -> Option<u64> {
+    let is_hex = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    if text.len() == 16 && is_hex { u64::from_str_radix(text, 16).ok() } else { None }
 }
 
-/// Hashes the values from which a cluster id is derived. A later release must arrive at the same id, so every byte that
-/// goes into the hash is written here. The trait `Hash` is no use for that: Rust may change the bytes that it produces.
+/// Hashes the values from which a cluster id is derived. A later release must arrive at the same
+/// id, so every byte that goes into the hash is written here. The trait `Hash` is no use for that:
+/// Rust may change the bytes that it produces.
 #[derive(Default)]
 pub(crate) struct StableHasher(SipHasher13);
 
@@ -86,7 +90,7 @@ impl StableHasher {
         self.0.write(bytes);
     }
 
-    /// Adds eight bytes, little-endian.
+    /// Adds `number` as eight little-endian bytes.
     pub fn number(&mut self, number: u64) {
         self.fixed(&number.to_le_bytes());
     }
@@ -116,7 +120,7 @@ impl StableHasher {
         }
     }
 
-    /// The SipHash-1-3 of all bytes so far, with a key of zeros.
+    /// Returns the SipHash-1-3 of all bytes so far, with a key of zeros.
     pub fn finish(&self) -> u64 {
         self.0.finish()
     }

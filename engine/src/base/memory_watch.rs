@@ -33,10 +33,13 @@ struct WatchedJob {
 }
 
 impl MemoryWatch {
+    /// Returns the watch of the job that runs on this thread.
     pub fn current() -> Self {
         CURRENT.with_borrow(Self::clone)
     }
 
+    /// Creates the watch for a new job. If that job runs inside another one, both learn of its
+    /// shortages.
     pub fn for_new_job() -> Self {
         let job = WatchedJob { first_shortage: OnceLock::new(), calling_job: Self::current() };
         Self(Some(Arc::new(job)))
@@ -48,6 +51,8 @@ impl MemoryWatch {
         work()
     }
 
+    /// Records `shortage` for this job and the jobs that called it. Each job keeps only its first
+    /// shortage.
     pub fn record_shortage(&self, shortage: &Shortage) {
         let Some(job) = &self.0 else { return };
         job.first_shortage.get_or_init(|| shortage.clone());
@@ -59,6 +64,7 @@ impl MemoryWatch {
     }
 }
 
+/// Makes the contained watch current again when it is dropped, also during a panic.
 struct RestoredOnDrop(MemoryWatch);
 
 impl Drop for RestoredOnDrop {

@@ -1,4 +1,5 @@
-//! What every other folder builds on: bytes, files, progress and findings. Nothing here knows a file format.
+//! Provides what every other layer builds on: bytes, files, progress and findings. Nothing here
+//! knows a file format.
 
 pub(crate) mod collections;
 pub(crate) mod crc32c;

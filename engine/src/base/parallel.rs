@@ -1,7 +1,8 @@
 //! Runs a function on many items in the caller's rayon pool, with little machine code.
 //!
-//! Each parallel iterator compiles rayon's scheduler again. The functions here share one copy, which hands out ranges of items, so
-//! the loop over the items of a range is still inlined. All results have the order of the items.
+//! Each parallel iterator compiles rayon's scheduler again. The functions here share one copy,
+//! which hands out ranges of items, so the loop over the items of a range is still inlined. All
+//! results have the order of the items.
 
 use std::{
     ops::Range,
@@ -15,7 +16,8 @@ use rayon::prelude::*;
 
 use super::memory_watch::MemoryWatch;
 
-/// The items are divided into this many ranges for each thread, so that a slow range does not leave the other threads idle.
+/// The items are divided into this many ranges for each thread, so that a slow range does not leave
+/// the other threads idle.
 const RANGES_PER_THREAD: usize = 64;
 
 /// Like `rayon::join`.
@@ -39,6 +41,7 @@ pub(crate) fn beside(background: &mut (dyn FnMut() + Send), foreground: &mut dyn
     });
 }
 
+/// Does the work of [`join`] without generics, so that `rayon::join` is compiled only once.
 #[inline(never)]
 fn run_both(first: &mut (dyn FnMut() + Send), second: &mut (dyn FnMut() + Send)) {
     hand_over_watch(|watch| {
@@ -46,8 +49,8 @@ fn run_both(first: &mut (dyn FnMut() + Send), second: &mut (dyn FnMut() + Send))
     });
 }
 
-/// While a thread waits for its tasks, rayon may give it those of another job. So only the tasks
-/// get the watch of this job.
+/// Passes the memory watch of this job to `run_tasks`, which installs it in each task. The calling
+/// thread has no watch meanwhile, because rayon may give a waiting thread the tasks of another job.
 fn hand_over_watch(run_tasks: impl FnOnce(&MemoryWatch)) {
     let watch = MemoryWatch::current();
     MemoryWatch::default().during(|| run_tasks(&watch));
@@ -69,11 +72,12 @@ pub(crate) fn map_ranges<R: Send>(
     let range_len = numbers.len().div_ceil(rayon::current_num_threads() * RANGES_PER_THREAD).max(1);
     let mut results = Vec::new();
     results.resize_with(numbers.len().div_ceil(range_len), || Mutex::new(None));
-    for_each_number(results.len(), &|at| {
-        let start = numbers.start + at * range_len;
+    for_each_number(results.len(), &|range_index| {
+        let start = numbers.start + range_index * range_len;
         let result = each(start..numbers.end.min(start + range_len));
-        *results[at].lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+        *results[range_index].lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
     });
+
     let mut in_order = Vec::with_capacity(results.len());
     for result in results {
         let result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -88,11 +92,11 @@ pub(crate) fn flat_map_ranges<T: Send>(
     each: &(dyn Fn(Range<usize>) -> Vec<T> + Sync),
 ) -> Vec<T> {
     let lists = map_ranges(numbers, each);
-    let mut all = Vec::with_capacity(lists.iter().map(Vec::len).sum());
+    let mut joined = Vec::with_capacity(lists.iter().map(Vec::len).sum());
     for mut list in lists {
-        all.append(&mut list);
+        joined.append(&mut list);
     }
-    all
+    joined
 }
 
 /// Returns the result of `each` for every one of `numbers`.
@@ -114,10 +118,11 @@ pub(crate) fn map<'a, I: Sync, T: Send>(
     items: &'a [I],
     each: impl Fn(&'a I) -> T + Sync,
 ) -> Vec<T> {
-    map_numbers(0..items.len(), |at| each(&items[at]))
+    map_numbers(0..items.len(), |index| each(&items[index]))
 }
 
-/// Like [`map`], for a function that consumes or changes its item. Each item costs a lock, so this suits large pieces of work.
+/// Like [`map`], for a function that consumes or changes its item. Each item costs a lock, so this
+/// suits large pieces of work.
 pub(crate) fn map_owned<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
     each: impl Fn(I) -> T + Sync,
@@ -154,26 +159,28 @@ pub(crate) fn try_map<'a, I: Sync, T: Send, E: Send>(
     let first_failed = AtomicUsize::new(usize::MAX);
     let lists = map_ranges(0..items.len(), &|range| {
         let mut results = Vec::with_capacity(range.len());
-        for at in range {
-            // This list stays incomplete, but the error of the earlier item is returned instead of it.
-            if at > first_failed.load(Relaxed) {
+        for index in range {
+            // This list stays incomplete, but the error of the earlier item is returned instead of
+            // it.
+            if index > first_failed.load(Relaxed) {
                 break;
             }
-            match each(&items[at]) {
+            match each(&items[index]) {
                 Ok(result) => results.push(result),
                 Err(error) => {
-                    first_failed.fetch_min(at, Relaxed);
+                    first_failed.fetch_min(index, Relaxed);
                     return Err(error);
                 }
             }
         }
         Ok(results)
     });
-    let mut all = Vec::with_capacity(items.len());
+
+    let mut joined = Vec::with_capacity(items.len());
     for list in lists {
-        all.append(&mut list?);
+        joined.append(&mut list?);
     }
-    Ok(all)
+    Ok(joined)
 }
 
 #[cfg(test)]

@@ -6,15 +6,17 @@ use std::path::Path;
 ///
 /// Several threads may call all methods at the same time.
 pub trait Progress: Sync {
-    /// A stage begins. It will process `total_bytes`.
+    /// Reports the start of a stage that will process `total_bytes`.
     fn begin(&self, stage: &'static str, total_bytes: u64);
-    /// `bytes` more of the current stage are done.
+    /// Reports that the current stage has processed `bytes` more bytes.
     fn advance(&self, bytes: u64);
-    /// The operation is about to perform `step` on `path`.
+    /// Reports that the operation is about to perform `step` on `path`.
     fn step(&self, _step: Step, _path: &Path) {}
-    /// A run that was killed left `path` beside an output. It takes space until somebody removes it.
+    /// Reports that a killed run left `path` beside an output. That file or directory takes space
+    /// until somebody removes it.
     fn remains(&self, _path: &Path) {}
-    /// Whether the caller wants the operation to stop. The operation then ends in [`Interrupted`].
+    /// Returns whether the caller wants the operation to stop. The operation then ends in
+    /// [`Interrupted`].
     fn interrupted(&self) -> bool;
 
     /// Returns an error if the caller wants the operation to stop. Long loops call this regularly.
@@ -31,7 +33,8 @@ pub trait Progress: Sync {
 #[error("interrupted")]
 pub struct Interrupted;
 
-/// A change of the file system. An operation makes them in this order for each file or directory.
+/// Names a change to the file system. An operation makes these changes in this order for each file
+/// or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Creates a file or directory.
@@ -56,7 +59,8 @@ impl Progress for Silent {
     }
 }
 
-/// For work beside the stage that is shown: reports nothing, but stops with it.
+/// Forwards cancellation, but reports no progress. It is for work that runs beside the stage that
+/// is shown.
 pub(crate) struct CancellationOnly<'p>(pub &'p dyn Progress);
 
 impl Progress for CancellationOnly<'_> {

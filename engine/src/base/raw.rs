@@ -1,6 +1,7 @@
 //! Bounds-checked little- and big-endian reads from untrusted bytes.
 //!
-//! Nothing here can panic: a read past the end returns `None`, and the caller adds the place in the file to the error.
+//! Nothing here can panic: a read past the end returns `None`, and the caller adds the place in the
+//! file to the error.
 
 use byteorder::{BigEndian, ByteOrder, LittleEndian};
 
@@ -57,16 +58,17 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// Returns `one < other`. Most keys are revisions, which it compares without calling `memcmp`.
+/// Returns `left < right`. Most keys are revisions, which are 17 bytes long, so it first compares
+/// 17 bytes as integers, without calling `memcmp`.
 #[inline]
-pub(crate) fn is_less(one: &[u8], other: &[u8]) -> bool {
-    let start = |key: &[u8]| {
+pub(crate) fn is_less(left: &[u8], right: &[u8]) -> bool {
+    let prefix = |key: &[u8]| {
         let (first, rest) = key.split_first_chunk()?;
         Some((u128::from_be_bytes(*first), *rest.first()?))
     };
-    match start(one).zip(start(other)) {
-        Some((one, other)) if one != other => one < other,
-        _ => one < other,
+    match prefix(left).zip(prefix(right)) {
+        Some((left, right)) if left != right => left < right,
+        _ => left < right,
     }
 }
 

@@ -4,41 +4,45 @@ use std::{borrow::Cow, ffi::OsStr, path::Path};
 
 use crate::base::text::is_hidden;
 
-/// Expands to a newline: by default, `IFS` holds a space, a tab and a newline. dash does not know `$'\n'`.
+/// Expands to a newline: by default, `IFS` holds a space, a tab and a newline. dash does not know
+/// `$'\n'`.
 const NEWLINE: &str = "${IFS#??}";
 /// Makes the shell refuse the command. It would otherwise drop a NUL byte, and pass another word.
-const REFUSAL: &str = "${NUL?cannot be part of an argument}";
+const NUL_ERROR: &str = "${NUL?cannot be part of an argument}";
 
 /// Quotes `word` so that it can be pasted into a command line, whatever bytes it contains.
 ///
-/// A word with control or invisible characters is written as octal escapes for `printf`, so that the text on the
-/// terminal is what will be pasted. No argument can contain a NUL byte, so a shell refuses a command with such a word.
+/// A word with control or invisible characters is written as octal escapes for `printf`, so that
+/// the text on the terminal is what will be pasted. No argument can contain a NUL byte, so a shell
+/// refuses a command with such a word.
 pub fn quote(word: impl AsRef<OsStr>) -> String {
     let bytes = word.as_ref().as_encoded_bytes();
-    let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./:=,@%+".contains(byte);
-    if !bytes.is_empty() && bytes.iter().all(plain) && !bytes.starts_with(b"=") {
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./:=,@%+".contains(byte);
+    if !bytes.is_empty() && bytes.iter().all(is_plain) && !bytes.starts_with(b"=") {
         return String::from_utf8_lossy(bytes).into_owned();
     }
     match std::str::from_utf8(bytes) {
-        Ok(text) if text.chars().all(is_shown) => format!("'{}'", text.replace('\'', r"'\''")),
-        _ => substitution(bytes),
+        Ok(text) if text.chars().all(is_printable) => format!("'{}'", text.replace('\'', r"'\''")),
+        _ => printf_substitution(bytes),
     }
 }
 
 /// Writes `bytes` as a command substitution with `printf`.
-fn substitution(bytes: &[u8]) -> String {
+fn printf_substitution(bytes: &[u8]) -> String {
     // A command substitution strips the newlines at its end, so those are added after it.
     let newlines = bytes.iter().rev().take_while(|byte| **byte == b'\n').count();
-    let mut format: String = bytes.iter().take(bytes.len() - newlines).map(printed).collect();
+    let mut format: String =
+        bytes.iter().take(bytes.len() - newlines).map(escape_for_printf).collect();
     if format.starts_with('-') {
         // `printf` would take the format for an option.
         format.replace_range(..1, r"\055");
     }
-    let refusal = if bytes.contains(&0) { REFUSAL } else { "" };
-    format!("\"$(printf '{format}'){}{refusal}\"", NEWLINE.repeat(newlines))
+    let nul_error = if bytes.contains(&0) { NUL_ERROR } else { "" };
+    format!("\"$(printf '{format}'){}{nul_error}\"", NEWLINE.repeat(newlines))
 }
 
-/// Returns `path` as a word that no program takes for a flag: with `./` before it if it begins with a dash.
+/// Returns `path` as a word that no program takes for a flag: with `./` before it if it begins with
+/// a dash.
 pub fn operand(path: &(impl AsRef<Path> + ?Sized)) -> Cow<'_, OsStr> {
     let path = path.as_ref();
     if path.as_os_str().as_encoded_bytes().starts_with(b"-") {
@@ -53,13 +57,15 @@ pub fn line<W: AsRef<OsStr>>(words: impl IntoIterator<Item = W>) -> String {
     words.into_iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
-/// Letters, digits and printable ASCII. Excludes control characters and marks that change how the text looks.
-fn is_shown(c: char) -> bool {
+/// Whether `c` is a letter, a digit or printable ASCII. This excludes control characters, and marks
+/// that change how the text looks.
+fn is_printable(c: char) -> bool {
     matches!(c, ' '..='~') || (c.is_alphanumeric() && !is_hidden(c))
 }
 
-/// Escapes a byte for the format string of `printf`. The result has no quotes, and no `!` that bash could expand.
-fn printed(byte: &u8) -> String {
+/// Escapes a byte for the format string of `printf`. The result has no quotes, and no `!` that bash
+/// could expand.
+fn escape_for_printf(byte: &u8) -> String {
     match byte {
         b'%' => "%%".to_owned(),
         b'\\' => r"\\".to_owned(),

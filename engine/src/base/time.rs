@@ -13,15 +13,16 @@ use jiff::{
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 /// The calendar repeats after 400 years, which have this many seconds.
-const CYCLE: i64 = 146_097 * DAY;
+const SECONDS_PER_CYCLE: i64 = 146_097 * SECONDS_PER_DAY;
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
-const NANOS: i64 = 1_000_000_000;
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// A moment in UTC, with nanoseconds.
+/// Represents a point in time in UTC, with nanoseconds.
 ///
-/// It prints as RFC 3339 with as many decimals as necessary. A format such as `{:.3}` sets the number of decimals.
+/// It prints as RFC 3339 with as many decimals as necessary. A format such as `{:.3}` sets the
+/// number of decimals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time {
     /// Seconds since 1970.
@@ -43,12 +44,15 @@ impl Time {
 
     /// Creates a time from nanoseconds since 1970.
     pub fn from_nanos(nanos: i64) -> Self {
-        Self { seconds: nanos.div_euclid(NANOS), nanos: nanos.rem_euclid(NANOS) as u32 }
+        Self {
+            seconds: nanos.div_euclid(NANOS_PER_SECOND),
+            nanos: nanos.rem_euclid(NANOS_PER_SECOND) as u32,
+        }
     }
 
     /// Returns the nanoseconds since 1970, or `None` before 1677 and after 2262.
     pub fn nanos(self) -> Option<i64> {
-        self.seconds.checked_mul(NANOS)?.checked_add(self.nanos.into())
+        self.seconds.checked_mul(NANOS_PER_SECOND)?.checked_add(self.nanos.into())
     }
 
     /// Returns the whole seconds since 1970.
@@ -56,11 +60,13 @@ impl Time {
         self.seconds
     }
 
-    /// Returns the year, and a date and time that differ from this one only in the year. jiff ends with the year 9999,
-    /// but a damaged file can contain any number of seconds.
+    /// Returns the year, and the date and time moved by whole 400-year cycles into the cycle that
+    /// starts in 1970. jiff ends with the year 9999, but a damaged file can contain any number of
+    /// seconds.
     fn civil(self) -> (i64, DateTime) {
-        let civil = EPOCH.saturating_add(SignedDuration::from_secs(self.seconds.rem_euclid(CYCLE)));
-        (i64::from(civil.year()) + self.seconds.div_euclid(CYCLE) * 400, civil)
+        let civil = EPOCH
+            .saturating_add(SignedDuration::from_secs(self.seconds.rem_euclid(SECONDS_PER_CYCLE)));
+        (i64::from(civil.year()) + self.seconds.div_euclid(SECONDS_PER_CYCLE) * 400, civil)
     }
 
     /// Returns the number of the month, counted from January of the year 0.
@@ -69,22 +75,27 @@ impl Time {
         year * 12 + i64::from(civil.month()) - 1
     }
 
-    /// Returns the same day and time some `months` earlier. As in Go, the 31st of a shorter month is in the next one.
+    /// Returns the same day and time some `months` earlier. As in Go, the 31st of a shorter month
+    /// is in the next one.
     pub(crate) fn minus_months(self, months: u32) -> Self {
         let (cycles, months) = (months / (400 * 12), months % (400 * 12));
-        let first = self.civil().1.first_of_month();
-        let then = first.saturating_sub(jiff::Span::new().months(months));
-        let back = first.duration_since(then).as_secs() + i64::from(cycles) * CYCLE;
-        Self { seconds: self.seconds.saturating_sub(back), ..self }
+        let month_start = self.civil().1.first_of_month();
+        let earlier_start = month_start.saturating_sub(jiff::Span::new().months(months));
+        let seconds_back = month_start.duration_since(earlier_start).as_secs()
+            + i64::from(cycles) * SECONDS_PER_CYCLE;
+        Self { seconds: self.seconds.saturating_sub(seconds_back), ..self }
     }
 
-    /// Parses an RFC 3339 time. Returns `None` if it is invalid, or if the calendar has no such day or time.
+    /// Parses an RFC 3339 time. Returns `None` if it is invalid, or if the calendar has no such day
+    /// or time.
     pub fn parse(text: &str) -> Option<Self> {
         let (date, time) = text.split_once(['T', 't', ' '])?;
         let (clock, zone) = time.split_at(time.find(['Z', 'z', '+', '-'])?);
         let (clock, fraction) = clock.split_once('.').unwrap_or((clock, ""));
-        let ((year, month, day), (hour, minute, second)) = (three(date, '-')?, three(clock, ':')?);
+        let ((year, month, day), (hour, minute, second)) =
+            (parse_triple(date, '-')?, parse_triple(clock, ':')?);
         let civil = DateTime::new(year, month, day, hour, minute, second, 0).ok()?;
+
         let offset = match zone.split_at_checked(1)? {
             ("Z" | "z", "") => Offset::UTC,
             (sign @ ("+" | "-"), digits) => {
@@ -95,6 +106,8 @@ impl Time {
             }
             _ => return None,
         };
+
+        // Padding the fraction to nine digits turns it into nanoseconds.
         let nanos = format!("{fraction:0<9}").parse().ok().filter(|_| fraction.len() <= 9)?;
         let seconds = civil.duration_since(EPOCH).as_secs() - i64::from(offset.seconds());
         Some(Self { seconds, nanos })
@@ -104,22 +117,22 @@ impl Time {
     #[must_use]
     pub fn plus(self, later: Duration) -> Self {
         let nanos = self.nanos + later.subsec_nanos();
-        let carried = nanos / NANOS as u32;
+        let carry = nanos / NANOS_PER_SECOND as u32;
         let seconds = self.seconds.saturating_add_unsigned(later.as_secs());
         Self {
-            seconds: seconds.saturating_add_unsigned(carried.into()),
-            nanos: nanos % NANOS as u32,
+            seconds: seconds.saturating_add_unsigned(carry.into()),
+            nanos: nanos % NANOS_PER_SECOND as u32,
         }
     }
 
     /// Subtracts a duration. The result is limited to the earliest possible time.
     #[must_use]
     pub fn minus(self, earlier: Duration) -> Self {
-        let borrowed = self.nanos < earlier.subsec_nanos();
+        let borrow = self.nanos < earlier.subsec_nanos();
         let seconds = self.seconds.saturating_sub_unsigned(earlier.as_secs());
-        let nanos = self.nanos + if borrowed { NANOS as u32 } else { 0 };
+        let nanos = self.nanos + if borrow { NANOS_PER_SECOND as u32 } else { 0 };
         Self {
-            seconds: seconds.saturating_sub(borrowed.into()),
+            seconds: seconds.saturating_sub(borrow.into()),
             nanos: nanos - earlier.subsec_nanos(),
         }
     }
@@ -137,16 +150,16 @@ impl Time {
         }
         let nanos = i64::from(self.nanos) - i64::from(earlier.nanos);
         let seconds = self.seconds.abs_diff(earlier.seconds) - u64::from(nanos < 0);
-        Duration::new(seconds, nanos.rem_euclid(NANOS) as u32)
+        Duration::new(seconds, nanos.rem_euclid(NANOS_PER_SECOND) as u32)
     }
 }
 
 impl From<SystemTime> for Time {
     fn from(time: SystemTime) -> Self {
-        let zero = Self::from_seconds(0);
+        let epoch = Self::from_seconds(0);
         match time.duration_since(UNIX_EPOCH) {
-            Ok(since) => zero.plus(since),
-            Err(before) => zero.minus(before.duration()),
+            Ok(since) => epoch.plus(since),
+            Err(before) => epoch.minus(before.duration()),
         }
     }
 }
@@ -171,7 +184,8 @@ impl fmt::Display for Time {
     }
 }
 
-/// Always with milliseconds, so that programs can parse it with a fixed pattern.
+/// A time is always serialised with milliseconds, so that programs can parse it with a fixed
+/// pattern.
 impl Serialize for Time {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("{self:.3}"))
@@ -186,7 +200,7 @@ impl<'de> Deserialize<'de> for Time {
 }
 
 /// Parses the three numbers of a date or of a time of day.
-fn three<First: FromStr>(text: &str, separator: char) -> Option<(First, i8, i8)> {
+fn parse_triple<First: FromStr>(text: &str, separator: char) -> Option<(First, i8, i8)> {
     let mut parts = text.splitn(3, separator);
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
@@ -201,8 +215,8 @@ mod tests {
             ("1970-01-01T00:00:00Z", 0),
             ("2026-11-28T06:15:02.123456789Z", 1_795_846_502_123_456_789),
             ("2024-02-29T23:59:59.5Z", 1_709_251_199_500_000_000),
-            ("1969-12-31T23:59:59Z", -NANOS),
-            ("1969-12-31T23:59:59.75Z", -NANOS / 4),
+            ("1969-12-31T23:59:59Z", -NANOS_PER_SECOND),
+            ("1969-12-31T23:59:59.75Z", -NANOS_PER_SECOND / 4),
         ] {
             let time = Time::from_nanos(nanos);
             assert_eq!((time.to_string().as_str(), Time::parse(text)), (text, Some(time)));

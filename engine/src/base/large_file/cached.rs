@@ -7,7 +7,8 @@ use crate::base::os::FileExt as _;
 /// The longest write through the page cache, in bytes.
 ///
 /// Linux allocates blocks of memory as large as the write, up to 2 MiB. In a virtual machine, free
-/// blocks of that size may have been returned to the hypervisor, which is slow to provide them again.
+/// blocks of that size may have been returned to the hypervisor, which is slow to provide them
+/// again.
 pub(crate) const CACHED_WRITE_BYTES: usize = 256 << 10;
 
 /// Writes `bytes` at `offset` of a file that is not open for direct I/O.
@@ -19,8 +20,9 @@ pub(crate) fn write_cached(file: &File, bytes: &[u8], offset: u64) -> io::Result
 /// write gets one block of the page cache. Returns each piece with its offset.
 fn aligned_pieces(mut bytes: &[u8], mut offset: u64) -> impl Iterator<Item = (&[u8], u64)> {
     std::iter::from_fn(move || {
-        let room = CACHED_WRITE_BYTES - (offset % CACHED_WRITE_BYTES as u64) as usize;
-        let piece = bytes.split_off(..room.min(bytes.len())).filter(|piece| !piece.is_empty())?;
+        let to_boundary = CACHED_WRITE_BYTES - (offset % CACHED_WRITE_BYTES as u64) as usize;
+        let piece =
+            bytes.split_off(..to_boundary.min(bytes.len())).filter(|piece| !piece.is_empty())?;
         let start = offset;
         offset = offset.saturating_add(piece.len() as u64);
         Some((piece, start))

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io};
 
-use super::{ALIGNMENT, Buffer, LARGE, STEP};
+use super::{ALIGNMENT, Buffer, LARGE_FILE_BYTES, PIECE_BYTES};
 use crate::base::{
     crc32c::crc32c,
     os::{self, FileExt as _, set_direct},
@@ -12,10 +12,11 @@ use crate::base::{
 /// How many threads read at the same time, so that the disk does not wait for the checksums.
 const READERS: usize = 4;
 
-/// The checksums of the pieces of a file that are to be read back.
+/// Holds the checksums of the pieces of a file that are to be read back.
 #[derive(Debug, Default)]
 pub struct Checksums(Vec<Checksum>);
 
+/// The position, length and CRC-32C of one written piece.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Checksum {
     offset: u64,
@@ -28,23 +29,28 @@ impl Checksum {
         Self { offset, len: bytes.len(), crc: crc32c(bytes) }
     }
 
+    /// Whether the piece has the length and alignment that direct I/O needs.
     fn allows_direct_read(&self) -> bool {
-        self.len == STEP && self.offset.is_multiple_of(ALIGNMENT as u64)
+        self.len == PIECE_BYTES && self.offset.is_multiple_of(ALIGNMENT as u64)
     }
 
-    fn compare(&self, file: &File, buffer: &mut Buffer) -> io::Result<()> {
+    /// Reads the piece back from `file` into `buffer`, and fails if its checksum differs.
+    fn verify(&self, file: &File, buffer: &mut Buffer) -> io::Result<()> {
         let Self { offset, len, crc } = *self;
-        let found = buffer.bytes().get_mut(..len).unwrap_or_default();
-        // Drop the range from the cache, so that the disk is read. If the kernel refuses, the cache answers.
+        let on_disk = buffer.bytes().get_mut(..len).unwrap_or_default();
+        // Drop the range from the cache, so that the disk is read. If the kernel refuses, the data
+        // comes from the cache.
         os::drop_cache(file, offset, len);
-        match file.read_exact_at(found, offset) {
+        match file.read_exact_at(on_disk, offset) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                // The file system may refuse direct I/O only at the first read.
                 set_direct(file, false)?;
-                file.read_exact_at(found, offset)?;
+                file.read_exact_at(on_disk, offset)?;
             }
             other => other?,
         }
-        if crc32c(found) == crc {
+
+        if crc32c(on_disk) == crc {
             return Ok(());
         }
         let message = format!(
@@ -60,29 +66,30 @@ impl Checksums {
         self.0.extend(checksum);
     }
 
-    /// Reads the pieces from the disk. `file` must have been synced.
+    /// Reads the pieces from the disk, and compares their checksums. If there are many, several
+    /// threads read them with direct I/O. `file` must have been synced.
     ///
     /// # Errors
     /// If the data cannot be read, or differs from what was written.
     pub fn read_back(&self, file: &File) -> io::Result<()> {
-        let is_large = self.0.len() as u64 * STEP as u64 >= LARGE;
-        let (whole, rest): (Vec<Checksum>, Vec<Checksum>) =
+        let is_large = self.0.len() as u64 * PIECE_BYTES as u64 >= LARGE_FILE_BYTES;
+        let (direct_pieces, other_pieces): (Vec<Checksum>, Vec<Checksum>) =
             self.0.iter().partition(|piece| is_large && piece.allows_direct_read());
 
-        if !whole.is_empty() {
+        if !direct_pieces.is_empty() {
             let is_direct = set_direct(file, true).is_ok();
-            let shares = whole.chunks(whole.len().div_ceil(READERS));
+            let batches = direct_pieces.chunks(direct_pieces.len().div_ceil(READERS));
             let results: Vec<io::Result<()>> =
-                parallel::map_owned(shares, |share| compare_all(share, file, Buffer::huge()));
+                parallel::map_owned(batches, |batch| verify_all(batch, file, Buffer::huge()));
             if is_direct {
                 set_direct(file, false)?;
             }
             results.into_iter().collect::<io::Result<()>>()?;
         }
-        compare_all(&rest, file, Buffer::new())
+        verify_all(&other_pieces, file, Buffer::new())
     }
 }
 
-fn compare_all(pieces: &[Checksum], file: &File, mut buffer: Buffer) -> io::Result<()> {
-    pieces.iter().try_for_each(|piece| piece.compare(file, &mut buffer))
+fn verify_all(pieces: &[Checksum], file: &File, mut buffer: Buffer) -> io::Result<()> {
+    pieces.iter().try_for_each(|piece| piece.verify(file, &mut buffer))
 }

@@ -1,14 +1,14 @@
-//! Fast writing of large files: one part is written while the next is prepared, and the page cache is bypassed if the
-//! file system allows it.
+//! Writes large files quickly: one part is written while the next is prepared, and the page cache
+//! is bypassed if the file system allows it.
 //!
-//! The page cache copies the data once more and evicts what other processes use, and the final sync then waits for
-//! gigabytes at once. Small files do use the page cache, because that is faster for them, and so does a file that
-//! a server reads next.
+//! The page cache copies the data once more and evicts what other processes use, and the final sync
+//! then waits for gigabytes at once. Small files do use the page cache, because that is faster for
+//! them, and so does a file that a server reads next.
 //!
 //! Long pieces that are aligned, as those of a mapped file are, go to the disk without a copy.
 //!
-//! A file is read back only after it is complete, because shares and mounted buckets may refuse that earlier: see
-//! [`Bulk::reading_back`].
+//! A file is read back only after it is complete, because network shares and mounted buckets may
+//! refuse that earlier: see [`Bulk::reading_back`].
 
 mod cached;
 mod checksums;
@@ -29,38 +29,44 @@ use crate::{
 };
 
 /// The length of a piece in bytes. With direct I/O, one system call writes it.
-const STEP: usize = 4 << 20;
+const PIECE_BYTES: usize = 4 << 20;
 /// Alignment of memory and offsets that direct I/O needs.
 const ALIGNMENT: usize = 4096;
 /// Size and alignment of a huge page on most processors.
 const HUGE_PAGE: usize = 2 << 20;
 /// How many pieces may be in progress while the next one is filled.
-const AHEAD: usize = 3;
+const PIECES_IN_FLIGHT: usize = 3;
 /// Files smaller than this use the page cache.
-const LARGE: u64 = 32 << 20;
+const LARGE_FILE_BYTES: u64 = 32 << 20;
 
-/// How much of a file is read back from the disk.
+/// Selects how much of a file is read back from the disk to verify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadBack {
-    /// The parts that give the rest its meaning: the metas and the end of the file. This costs almost no time.
+    /// Reads back only the meta pages and the end of the file. This costs almost no time.
     Ends,
-    /// Every byte. If the disk is the bottleneck, writing takes twice as long.
+    /// Reads back every byte. If the disk is the bottleneck, writing takes twice as long.
     All,
 }
 
 /// How the bytes of a large file reach the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// Past the page cache.
+    /// Direct I/O bypasses the page cache.
     Direct,
-    /// Through the page cache, which keeps them. The disk gets each piece at once, so the final sync is short.
+    /// The bytes pass through the page cache, which keeps them. The disk gets each piece at once,
+    /// so the final sync is short.
     Cached,
 }
 
 impl Route {
-    /// The route for files with this many bytes in all, which another program reads next.
+    /// Chooses the route for files of `size_bytes` in total that another program reads next. They
+    /// stay in the page cache for that program, unless they would not fit.
     pub fn to_reader(size_bytes: u64) -> Self {
-        if size_bytes >= LARGE && exceeds_cache(size_bytes) { Self::Direct } else { Self::Cached }
+        if size_bytes >= LARGE_FILE_BYTES && exceeds_cache(size_bytes) {
+            Self::Direct
+        } else {
+            Self::Cached
+        }
     }
 }
 
@@ -70,17 +76,19 @@ pub type Reader = Box<dyn FnMut(u64, &[u8]) -> io::Result<()> + Send>;
 /// A buffer with the alignment that direct I/O needs.
 struct Buffer {
     memory: Vec<u8>,
+    /// The index of the first aligned byte in `memory`.
     start: usize,
 }
 
 impl Buffer {
     fn new() -> Self {
-        let memory = vec![0; STEP + HUGE_PAGE];
+        let memory = vec![0; PIECE_BYTES + HUGE_PAGE];
         let start = memory.as_ptr().align_offset(HUGE_PAGE).min(HUGE_PAGE);
         Self { memory, start }
     }
 
-    /// A buffer for a large file. With small pages, the kernel splits each write into many requests to the disk.
+    /// Creates a buffer that asks for huge pages. With small pages, the kernel splits each write of
+    /// a large file into many requests to the disk.
     fn huge() -> Self {
         let mut buffer = Self::new();
         prefer_huge_pages(buffer.bytes());
@@ -88,7 +96,7 @@ impl Buffer {
     }
 
     fn bytes(&mut self) -> &mut [u8] {
-        self.memory.get_mut(self.start..self.start + STEP).unwrap_or_default()
+        self.memory.get_mut(self.start..self.start + PIECE_BYTES).unwrap_or_default()
     }
 }
 
@@ -98,26 +106,29 @@ impl std::fmt::Debug for Buffer {
     }
 }
 
-/// Writes a file from its start, or from the position set with [`Seek`]. [`Write::flush`] waits until the kernel has
-/// all data; the caller must call [`Bulk::finish`] and sync the file.
+/// Writes a file from its start, or from the position set with [`Seek`]. [`Write::flush`] waits
+/// until the kernel has all data; the caller must call [`Bulk::finish`] and sync the file.
 #[derive(Debug)]
 pub struct Bulk<'f> {
     file: &'f File,
     pipeline: Pipeline,
     buffer: Buffer,
+    /// How many bytes of `buffer` are used.
     filled: usize,
+    /// The offset in the file at which `buffer` will be written.
     offset: u64,
     /// The file may not become longer than this.
-    most: u64,
+    max_len: u64,
+    /// Whether the file is open for direct I/O at the moment.
     direct: bool,
     /// Whether the file is large and takes [`Route::Cached`].
     cached: bool,
     /// How much of the file will be read back, if any.
     read_back: Option<ReadBack>,
     /// Whether a reader receives the data.
-    is_followed: bool,
+    has_reader: bool,
     /// Whether the file was opened for direct I/O at first.
-    large: bool,
+    began_direct: bool,
 }
 
 impl<'f> Bulk<'f> {
@@ -134,8 +145,9 @@ impl<'f> Bulk<'f> {
         Self::begin(route, file, size_bytes, None, None)
     }
 
-    /// Like [`Bulk::new`], but also passes everything to `reader`, if there is one, in the order of writing. It refuses to write more
-    /// than twice `size_bytes`. [`Bulk::finish`] returns the checksums with which the caller reads the file back.
+    /// Like [`Bulk::new`], but also passes everything to `reader`, if there is one, in the order of
+    /// writing. It refuses to write more than twice `size_bytes`. [`Bulk::finish`] returns the
+    /// checksums with which the caller reads the file back.
     ///
     /// # Errors
     /// If the file descriptor cannot be duplicated.
@@ -156,27 +168,27 @@ impl<'f> Bulk<'f> {
         read_back: Option<ReadBack>,
         reader: Option<Reader>,
     ) -> io::Result<Self> {
-        let large = size_bytes >= LARGE;
+        let large = size_bytes >= LARGE_FILE_BYTES;
         let cached = large && route == Route::Cached;
-        // Some file systems refuse this here, others refuse the first write.
+        // Some file systems refuse direct I/O here, while others refuse the first write.
         let direct = large && !cached && set_direct(file, true).is_ok();
         Ok(Self {
             file,
-            is_followed: reader.is_some(),
+            has_reader: reader.is_some(),
             pipeline: Pipeline::new(file.try_clone()?, reader, large),
             buffer: if large { Buffer::huge() } else { Buffer::new() },
             filled: 0,
             offset: 0,
-            most: read_back.map_or(u64::MAX, |_| size_bytes.saturating_mul(2)),
+            max_len: read_back.map_or(u64::MAX, |_| size_bytes.saturating_mul(2)),
             direct,
             cached,
             read_back,
-            large: direct,
+            began_direct: direct,
         })
     }
 
-    /// Writes the rest. Nothing can be appended afterwards, because some mounts complete a file as soon as one of its
-    /// descriptors is closed.
+    /// Writes the rest. Nothing can be appended afterwards, because some mounts complete a file as
+    /// soon as one of its descriptors is closed.
     ///
     /// # Errors
     /// If a write has failed, or the file system cannot store the file.
@@ -190,24 +202,27 @@ impl<'f> Bulk<'f> {
         if offset != self.offset.saturating_add(self.filled as u64) {
             self.seek(SeekFrom::Start(offset))?;
         }
-        if self.write_uncopied(bytes)? { Ok(()) } else { self.write_all(bytes) }
+        if self.try_write_unbuffered(bytes)? { Ok(()) } else { self.write_all(bytes) }
     }
 
-    /// Writes `piece` straight from the caller's memory, if the route allows it. Returns whether it did.
-    fn write_uncopied(&mut self, piece: &[u8]) -> io::Result<bool> {
+    /// Writes `piece` straight from the caller's memory, and returns whether it did. This is
+    /// possible only for an aligned piece of a large file that needs neither a checksum nor a pass
+    /// through the [`Reader`].
+    fn try_write_unbuffered(&mut self, piece: &[u8]) -> io::Result<bool> {
         let offset = self.offset.saturating_add(self.filled as u64);
         let end = offset.saturating_add(piece.len() as u64);
         let is_aligned = [piece.as_ptr().addr() as u64, self.offset, offset, end]
             .iter()
-            .all(|at| at.is_multiple_of(ALIGNMENT as u64));
+            .all(|position| position.is_multiple_of(ALIGNMENT as u64));
         if !(self.direct || self.cached)
             || self.read_back == Some(ReadBack::All)
-            || self.is_followed
+            || self.has_reader
             || !is_aligned
-            || end > self.most
+            || end > self.max_len
         {
             return Ok(false);
         }
+
         if self.filled > 0 {
             self.send(false)?;
         }
@@ -217,7 +232,8 @@ impl<'f> Bulk<'f> {
         };
         match written {
             Ok(()) => self.offset = end,
-            // A copy lets the guard of a map note an unreadable page. The pipeline handles a refusal of direct I/O.
+            // Fall back to the buffer. Copying an unreadable page of a memory map lets the SIGBUS
+            // handler record it, and the pipeline handles a refusal of direct I/O.
             Err(error) if os::is_bad_buffer(&error) => return Ok(false),
             Err(error) => return Err(error),
         }
@@ -227,28 +243,36 @@ impl<'f> Bulk<'f> {
         Ok(true)
     }
 
-    /// The length of the current piece when it is full. In the page cache, it ends where a write ends anyway.
-    fn piece_bytes(&self) -> usize {
-        STEP - if self.cached { (self.offset % CACHED_WRITE_BYTES as u64) as usize } else { 0 }
+    /// Returns the length of the current piece when it is full. On [`Route::Cached`], the piece is
+    /// shortened so that it ends at a multiple of [`CACHED_WRITE_BYTES`], where writes are split
+    /// anyway.
+    fn piece_capacity(&self) -> usize {
+        PIECE_BYTES
+            - if self.cached { (self.offset % CACHED_WRITE_BYTES as u64) as usize } else { 0 }
     }
 
     /// Queues the current buffer for writing, and decides whether it is read back.
-    fn emit(&mut self) -> io::Result<()> {
+    fn submit_buffer(&mut self) -> io::Result<()> {
         let (len, offset) = (self.filled, self.offset);
-        if self.direct && (len < STEP || !offset.is_multiple_of(ALIGNMENT as u64)) {
+        if self.direct && (len < PIECE_BYTES || !offset.is_multiple_of(ALIGNMENT as u64)) {
             // Direct I/O cannot write the tail, or a piece that starts within a block.
             self.pipeline.wait_all()?;
             self.direct = false;
             set_direct(self.file, false)?;
         }
-        if offset.saturating_add(len as u64) > self.most {
-            // This happens, for example, if pages of the source overlap. The caller reports that damage.
+        if offset.saturating_add(len as u64) > self.max_len {
+            // This happens, for example, if pages of the source overlap. The caller reports that
+            // damage.
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        let is_body = self.direct || self.cached && len == self.piece_bytes();
-        self.send(self.read_back.is_some_and(|asked| asked == ReadBack::All || !is_body))
+
+        // `ReadBack::Ends` skips the full pieces of a large file.
+        let is_body = self.direct || self.cached && len == self.piece_capacity();
+        self.send(self.read_back.is_some_and(|extent| extent == ReadBack::All || !is_body))
     }
 
+    /// Hands the current buffer to the pipeline, and continues with a free one. With `read_back`,
+    /// the pipeline keeps a checksum of the piece.
     fn send(&mut self, read_back: bool) -> io::Result<()> {
         let (len, offset) = (std::mem::take(&mut self.filled), self.offset);
         self.offset = offset.saturating_add(len as u64);
@@ -261,27 +285,28 @@ impl<'f> Bulk<'f> {
 
 impl Write for Bulk<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if let Some(piece) = bytes.get(..STEP)
-            && self.write_uncopied(piece)?
+        if let Some(piece) = bytes.get(..PIECE_BYTES)
+            && self.try_write_unbuffered(piece)?
         {
-            return Ok(STEP);
+            return Ok(PIECE_BYTES);
         }
-        let (filled, full) = (self.filled, self.piece_bytes());
-        let room = self.buffer.bytes().get_mut(filled..full).unwrap_or_default();
+
+        let (filled, capacity) = (self.filled, self.piece_capacity());
+        let room = self.buffer.bytes().get_mut(filled..capacity).unwrap_or_default();
         let len = room.len().min(bytes.len());
         if let (Some(room), Some(bytes)) = (room.get_mut(..len), bytes.get(..len)) {
             room.copy_from_slice(bytes);
         }
         self.filled += len;
-        if self.filled == full {
-            self.emit()?;
+        if self.filled == capacity {
+            self.submit_buffer()?;
         }
         Ok(len)
     }
 
     fn flush(&mut self) -> io::Result<()> {
         if self.filled > 0 {
-            self.emit()?;
+            self.submit_buffer()?;
         }
         self.pipeline.wait_all()
     }
@@ -300,7 +325,7 @@ impl Seek for Bulk<'_> {
 
 impl Drop for Bulk<'_> {
     fn drop(&mut self) {
-        if self.large {
+        if self.began_direct {
             // The caller may continue to use the file, and expects normal I/O.
             let _ = set_direct(self.file, false);
         }
@@ -322,13 +347,15 @@ mod tests {
             (0, 0),
             (0, 1),
             (8192, 5000),
-            (2048, STEP * 3 + 17),
-            (8192, STEP * 4),
-            (0, LARGE as usize + 999),
+            (2048, PIECE_BYTES * 3 + 17),
+            (8192, PIECE_BYTES * 4),
+            (0, LARGE_FILE_BYTES as usize + 999),
         ] {
-            for (route, hint) in
-                [(Route::Direct, len as u64), (Route::Direct, LARGE), (Route::Cached, LARGE)]
-            {
+            for (route, hint) in [
+                (Route::Direct, len as u64),
+                (Route::Direct, LARGE_FILE_BYTES),
+                (Route::Cached, LARGE_FILE_BYTES),
+            ] {
                 let file = File::create(&path).unwrap();
                 let mut expected = vec![0; start];
                 expected.extend((0..len).map(|at| (at / 7 % 251) as u8));
@@ -358,17 +385,17 @@ mod tests {
     fn aligned_pieces_of_a_map_arrive_and_a_lost_one_is_the_fault_of_the_source() {
         let dir = tempfile::tempdir().unwrap();
         let (input, output) = (dir.path().join("input"), dir.path().join("output"));
-        let bytes: Vec<u8> = (0..3 * STEP + 999).map(|at| (at / 7 % 251) as u8).collect();
+        let bytes: Vec<u8> = (0..3 * PIECE_BYTES + 999).map(|at| (at / 7 % 251) as u8).collect();
         for (head, kept) in
-            [(0, bytes.len()), (8192, bytes.len()), (100, bytes.len()), (0, STEP + 8192)]
+            [(0, bytes.len()), (8192, bytes.len()), (100, bytes.len()), (0, PIECE_BYTES + 8192)]
         {
             fs::write(&input, &bytes).unwrap();
             let source = Source::map(&input, FaultGuard::install().unwrap()).unwrap();
             File::options().write(true).open(&input).unwrap().set_len(kept as u64).unwrap();
             let file = File::create(&output).unwrap();
-            let mut bulk = Bulk::new(&file, LARGE).unwrap();
+            let mut bulk = Bulk::new(&file, LARGE_FILE_BYTES).unwrap();
             bulk.write_all(&bytes[..head]).unwrap();
-            source.bytes().chunks(STEP).for_each(|piece| bulk.write_all(piece).unwrap());
+            source.bytes().chunks(PIECE_BYTES).for_each(|piece| bulk.write_all(piece).unwrap());
             bulk.flush().unwrap();
             let expected = [&bytes[..head], &bytes[..kept], &vec![0; bytes.len() - kept]].concat();
             assert!(fs::read(&output).unwrap() == expected, "{head} {kept}");
@@ -392,7 +419,8 @@ mod tests {
             shown[start..start + bytes.len()].copy_from_slice(bytes);
             Ok(())
         });
-        let bytes: Vec<u8> = (0..LARGE as usize + 999).map(|at| (at / 7 % 251) as u8).collect();
+        let bytes: Vec<u8> =
+            (0..LARGE_FILE_BYTES as usize + 999).map(|at| (at / 7 % 251) as u8).collect();
         let mut bulk = Bulk::reading_back(&file, bytes.len() as u64, all, Some(reader))?;
         bulk.seek(SeekFrom::Start(8192))?;
         bulk.write_all(&bytes[8192..])?;
@@ -417,19 +445,19 @@ mod tests {
             let (bytes, seen) = read_back(dir.path(), all, None).unwrap();
             assert!(bytes == seen && fs::read(dir.path().join("back")).unwrap() == bytes);
             // Simulates a disk that changed data, in the metas and in the tail.
-            for (offset, start) in [(4000, 0), (LARGE + 500, 8192 + 7 * STEP)] {
+            for (offset, start) in [(4000, 0), (LARGE_FILE_BYTES + 500, 8192 + 7 * PIECE_BYTES)] {
                 let error = read_back(dir.path(), all, Some(offset)).unwrap_err();
                 assert!(error.to_string().contains(&format!("offsets {start} and")), "{error}");
             }
         }
-        let error = read_back(dir.path(), ReadBack::All, Some(LARGE / 2)).unwrap_err();
+        let error = read_back(dir.path(), ReadBack::All, Some(LARGE_FILE_BYTES / 2)).unwrap_err();
         assert!(error.to_string().contains("the data read back differs"), "{error}");
     }
 
     #[test]
     fn who_reads_back_can_refuse() {
         let dir = tempfile::tempdir().unwrap();
-        for len in [10, LARGE as usize + 1] {
+        for len in [10, LARGE_FILE_BYTES as usize + 1] {
             let path = dir.path().join(len.to_string());
             let file = File::create(&path).unwrap();
             let refuse: Reader = Box::new(|_, _| Err(io::Error::other("refused")));
@@ -443,8 +471,8 @@ mod tests {
     #[test]
     fn a_full_disk_is_an_error_of_the_writer() {
         let full = File::options().write(true).open("/dev/full").unwrap();
-        let mut bulk = Bulk::new(&full, LARGE).unwrap();
-        let piece = vec![1; STEP];
+        let mut bulk = Bulk::new(&full, LARGE_FILE_BYTES).unwrap();
+        let piece = vec![1; PIECE_BYTES];
         let written = (0..20).try_for_each(|_| bulk.write_all(&piece)).and_then(|()| bulk.flush());
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
     }

@@ -1,5 +1,5 @@
-//! The write pipeline: each piece is written, passed to the reader, and its buffer reused. For large files, these steps
-//! run in threads of their own.
+//! The write pipeline: each piece is written, passed to the reader, and its buffer reused. For
+//! large files, these steps run in threads of their own.
 
 use std::{
     fs::File,
@@ -11,7 +11,9 @@ use std::{
     thread::JoinHandle,
 };
 
-use super::{AHEAD, Buffer, Checksums, Reader, checksums::Checksum, set_direct, write_cached};
+use super::{
+    Buffer, Checksums, PIECES_IN_FLIGHT, Reader, checksums::Checksum, set_direct, write_cached,
+};
 use crate::base::{
     os::{self, FileExt as _},
     source::begin_writeback,
@@ -36,11 +38,11 @@ impl Piece {
     }
 }
 
-/// A piece that has passed all steps.
+/// What is left of a piece after all steps: its buffer, and its checksum if it is to be read back.
 type Done = (Buffer, Option<Checksum>);
 
-/// The last step: passes a written piece to the reader, and computes its checksum.
-fn complete(mut piece: Piece, reader: &mut Option<Reader>) -> io::Result<Done> {
+/// Performs the last step: passes a written piece to the reader, and computes its checksum.
+fn complete_piece(mut piece: Piece, reader: &mut Option<Reader>) -> io::Result<Done> {
     let offset = piece.offset;
     if let Some(reader) = reader {
         reader(offset, piece.bytes())?;
@@ -52,21 +54,24 @@ fn complete(mut piece: Piece, reader: &mut Option<Reader>) -> io::Result<Done> {
 /// A queue of pieces to write.
 pub(super) struct Pipeline {
     steps: Steps,
-    /// `None` once it is closed.
+    /// The file, or `None` once it is closed.
     file: Option<Arc<File>>,
-    spare: Vec<Buffer>,
+    free_buffers: Vec<Buffer>,
     in_progress: usize,
     checksums: Checksums,
 }
 
+/// Where the pieces are written and completed.
 enum Steps {
     /// In the current thread, one step after the other.
-    Here(Option<Reader>),
+    Inline(Option<Reader>),
     Threads(Threads),
 }
 
+/// One thread that writes the pieces, and one that completes them.
 struct Threads {
-    full: Option<Sender<Piece>>,
+    /// Sends full pieces to the writing thread. It is only `None` during `drop`.
+    queue: Option<Sender<Piece>>,
     done: Receiver<io::Result<Done>>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -80,52 +85,59 @@ impl std::fmt::Debug for Pipeline {
 impl Pipeline {
     /// Writes to `file`. A `large` file gets threads of its own.
     pub(super) fn new(file: File, reader: Option<Reader>, large: bool) -> Self {
-        let (file, mut spare) = (Arc::new(file), Vec::new());
+        let (file, mut free_buffers) = (Arc::new(file), Vec::new());
         let steps = if large {
-            spare.resize_with(AHEAD, Buffer::huge);
+            free_buffers.resize_with(PIECES_IN_FLIGHT, Buffer::huge);
             Steps::Threads(Threads::start(Arc::clone(&file), reader))
         } else {
-            Steps::Here(reader)
+            Steps::Inline(reader)
         };
-        Self { steps, file: Some(file), spare, in_progress: 0, checksums: Checksums::default() }
+        Self {
+            steps,
+            file: Some(file),
+            free_buffers,
+            in_progress: 0,
+            checksums: Checksums::default(),
+        }
     }
 
     /// Waits for all pieces, ends the threads and closes the descriptor.
     pub(super) fn finish(&mut self) -> io::Result<Checksums> {
         self.wait_all()?;
-        self.steps = Steps::Here(None);
-        os::close(self.file.take().and_then(Arc::into_inner).ok_or_else(gone)?)?;
+        self.steps = Steps::Inline(None);
+        os::close(self.file.take().and_then(Arc::into_inner).ok_or_else(writer_exited)?)?;
         Ok(std::mem::take(&mut self.checksums))
     }
 
-    fn collect(&mut self, (buffer, checksum): Done) {
-        self.spare.push(buffer);
+    /// Takes back the buffer of a finished piece, and stores its checksum.
+    fn recycle(&mut self, (buffer, checksum): Done) {
+        self.free_buffers.push(buffer);
         self.checksums.extend(checksum);
     }
 
     /// Returns a free buffer. If all are in use, waits until one comes back.
     pub(super) fn free_buffer(&mut self) -> io::Result<Buffer> {
-        if self.spare.is_empty() && self.in_progress > 0 {
+        if self.free_buffers.is_empty() && self.in_progress > 0 {
             self.wait_one()?;
         }
-        Ok(self.spare.pop().unwrap_or_else(Buffer::new))
+        Ok(self.free_buffers.pop().unwrap_or_else(Buffer::new))
     }
 
     /// Queues a piece for writing.
     pub(super) fn send(&mut self, mut piece: Piece) -> io::Result<()> {
         match &mut self.steps {
-            Steps::Here(reader) => {
-                write_at(self.file.as_ref().ok_or_else(gone)?, &mut piece)?;
-                let done = complete(piece, reader)?;
-                self.collect(done);
+            Steps::Inline(reader) => {
+                write_piece(self.file.as_ref().ok_or_else(writer_exited)?, &mut piece)?;
+                let done = complete_piece(piece, reader)?;
+                self.recycle(done);
                 Ok(())
             }
             Steps::Threads(threads) => {
                 self.in_progress += 1;
-                match threads.full.as_ref().map(|full| full.send(piece)) {
+                match threads.queue.as_ref().map(|queue| queue.send(piece)) {
                     Some(Ok(())) => Ok(()),
                     // The thread only ends early after an error, which it has already sent to us.
-                    _ => self.wait_all().and_then(|()| Err(gone())),
+                    _ => self.wait_all().and_then(|()| Err(writer_exited())),
                 }
             }
         }
@@ -134,9 +146,9 @@ impl Pipeline {
     /// Waits for one piece.
     fn wait_one(&mut self) -> io::Result<()> {
         let Steps::Threads(threads) = &self.steps else { return Ok(()) };
-        let done = threads.done.recv().map_err(|_| gone())?;
+        let done = threads.done.recv().map_err(|_| writer_exited())?;
         self.in_progress = self.in_progress.saturating_sub(1);
-        self.collect(done?);
+        self.recycle(done?);
         Ok(())
     }
 
@@ -152,7 +164,7 @@ impl Pipeline {
 impl Drop for Threads {
     fn drop(&mut self) {
         // Closing the channel ends the threads.
-        self.full = None;
+        self.queue = None;
         for thread in self.threads.drain(..) {
             // The threads do not panic, and their errors arrived through `done`.
             let _ = thread.join();
@@ -160,27 +172,31 @@ impl Drop for Threads {
     }
 }
 
-fn gone() -> io::Error {
+fn writer_exited() -> io::Error {
     io::Error::other("the writer thread has exited")
 }
 
 impl Threads {
     fn start(file: Arc<File>, mut reader: Option<Reader>) -> Self {
-        let (full, to_write) = channel();
+        let (queue, to_write) = channel();
         let (written, to_complete) = channel();
         let (completed, done) = channel();
-        let write = move |mut piece: Piece| write_at(&file, &mut piece).map(|()| piece);
+        let write = move |mut piece: Piece| write_piece(&file, &mut piece).map(|()| piece);
         let threads = vec![
-            step(to_write.into_iter().map(Ok), write, written),
-            step(to_complete.into_iter(), move |piece| complete(piece, &mut reader), completed),
+            spawn_step(to_write.into_iter().map(Ok), write, written),
+            spawn_step(
+                to_complete.into_iter(),
+                move |piece| complete_piece(piece, &mut reader),
+                completed,
+            ),
         ];
-        Self { full: Some(full), done, threads }
+        Self { queue: Some(queue), done, threads }
     }
 }
 
-/// Starts a thread that applies `work` to each of `pieces` and passes the results to `next`. It ends when there are no
-/// more pieces, after it has passed on an error, or when `next` is gone.
-fn step<T: Send + 'static>(
+/// Starts a thread that applies `work` to each of `pieces` and passes the results to `next`. It
+/// ends when there are no more pieces, after it has passed on an error, or when `next` is gone.
+fn spawn_step<T: Send + 'static>(
     pieces: impl Iterator<Item = io::Result<Piece>> + Send + 'static,
     mut work: impl FnMut(Piece) -> io::Result<T> + Send + 'static,
     next: Sender<io::Result<T>>,
@@ -196,8 +212,9 @@ fn step<T: Send + 'static>(
     })
 }
 
-/// Writes a piece. If the file system turns out to refuse direct I/O, writes through the page cache instead.
-fn write_at(file: &File, piece: &mut Piece) -> io::Result<()> {
+/// Writes a piece. If the file system turns out to refuse direct I/O, writes through the page cache
+/// instead.
+fn write_piece(file: &File, piece: &mut Piece) -> io::Result<()> {
     let offset = piece.offset;
     let written = match piece.direct {
         true => file.write_all_at(piece.bytes(), offset),

@@ -2,7 +2,8 @@
 
 use std::{io, path::Path};
 
-/// The value of an attribute, or `None` if it is missing, cannot be read, or is longer than 256 bytes.
+/// The value of an attribute, or `None` if it is missing, cannot be read, or is longer than 256
+/// bytes.
 #[cfg(target_os = "linux")]
 pub(crate) fn short_attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
     let mut value = [0; 256];

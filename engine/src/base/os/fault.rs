@@ -1,8 +1,10 @@
-//! Classifies the failures that the machine causes, so that a front end can give advice without reading messages.
+//! Classifies the failures that the machine causes, so that a front end can give advice without
+//! reading messages.
 
 use std::{error::Error, io};
 
-/// A problem of the machine, and not of the content of a file. [`SystemFault::of`] finds it among the causes of an error.
+/// Describes a problem of the machine, and not of the content of a file. [`SystemFault::of`] finds
+/// it among the causes of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SystemFault {
@@ -22,7 +24,8 @@ pub enum SystemFault {
     FileChanged,
     /// The file system refuses to map a file into memory. It may still allow reading it.
     CannotMap,
-    /// The file system can only append to a file, but the output has to be written in another order.
+    /// The file system can only append to a file, but the output has to be written in another
+    /// order.
     AppendOnly,
 }
 
@@ -42,8 +45,11 @@ impl SystemFault {
         }
     }
 
+    /// Classifies an I/O error by its kind or its error number. If it has no number, the error that
+    /// it wraps decides.
     fn of_io(error: &io::Error) -> Option<Self> {
-        // These numbers are the same on every Unix. `ErrorKind` has no name for the first, and merges the second with EPERM.
+        // These numbers are the same on every Unix. `ErrorKind` has no name for the first, and
+        // merges the second with EPERM.
         const EIO: i32 = 5;
         const EACCES: i32 = 13;
         match (error.kind(), error.raw_os_error()) {
@@ -59,7 +65,8 @@ impl SystemFault {
     }
 }
 
-/// An error that was reduced to its message. Unlike a plain string, it keeps the [`SystemFault`] that caused it.
+/// Holds an error that was reduced to its message. Unlike a plain string, it keeps the
+/// [`SystemFault`] that caused it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 #[non_exhaustive]

@@ -18,7 +18,8 @@ use rustix::{
     io::Errno,
 };
 
-/// Opens a file for reading, and keeps its access time if this user may.
+/// Opens a file for reading. Its access time stays unchanged if this user is allowed to request
+/// that.
 pub fn open_input(path: &Path) -> io::Result<File> {
     // If a pipe has replaced the file, NONBLOCK keeps us from waiting for a writer.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
@@ -28,17 +29,18 @@ pub fn open_input(path: &Path) -> io::Result<File> {
     Ok(file.into())
 }
 
-/// Reads standard input. Fails with `WouldBlock` after a moment, so that the caller can look for an interruption.
+/// Reads standard input. It fails with `WouldBlock` if no data arrives within 100 ms, so that the
+/// caller can check for an interruption.
 pub fn read_standard_input(buffer: &mut [u8]) -> io::Result<usize> {
-    const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+    const TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
     let input = io::stdin();
-    match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&PATIENCE))? {
+    match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&TIMEOUT))? {
         0 => Err(io::ErrorKind::WouldBlock.into()),
         _ => Ok(rustix::io::read(input, buffer)?),
     }
 }
 
-/// Total memory and swap of this machine.
+/// Returns the total memory and swap of this machine.
 pub fn memory_bytes() -> u64 {
     let info = rustix::system::sysinfo();
     // These fields have the width of the platform's `unsigned long`.
@@ -46,17 +48,18 @@ pub fn memory_bytes() -> u64 {
     total.saturating_mul(u64::from(info.mem_unit.max(1)))
 }
 
-/// Free space on the file system of `path`, if the file system reports it.
+/// Returns the free space on the file system of `path`, if the file system reports it.
 pub fn free_bytes(path: &Path) -> Option<u64> {
     free_bytes_in(&fs::statvfs(path).ok()?)
 }
 
-/// A file in memory, ramfs and some FUSE mounts report no blocks at all.
+/// Returns the space that an unprivileged user can still use, or `None` if the file system reports
+/// no blocks at all. That is the case for a file in memory, ramfs and some FUSE mounts.
 fn free_bytes_in(space: &fs::StatVfs) -> Option<u64> {
     (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
 }
 
-/// The size of the file system of `path`.
+/// Returns the size of the file system of `path`, if the file system reports it.
 #[cfg(feature = "kube")]
 pub fn total_bytes(path: &Path) -> Option<u64> {
     let space = fs::statvfs(path).ok()?;
@@ -68,7 +71,8 @@ pub fn free_bytes_for(file: &File) -> Option<u64> {
     free_bytes_in(&fs::fstatvfs(file).ok()?)
 }
 
-/// Like [`free_bytes_for`], but `None` on a file system that is mounted read-only, as evidence often is.
+/// Like [`free_bytes_for`], but `None` on a file system that is mounted read-only, as evidence
+/// often is.
 pub fn free_bytes_to_write(file: &File) -> Option<u64> {
     let is_writable = !fs::fstatvfs(file).ok()?.f_flag.contains(fs::StatVfsMountFlags::RDONLY);
     free_bytes_for(file).filter(|_| is_writable)
@@ -77,20 +81,20 @@ pub fn free_bytes_to_write(file: &File) -> Option<u64> {
 /// Whether the content of `file` takes memory, because it is a [`memory_file`] or on a tmpfs.
 pub(crate) fn is_in_memory(file: &File) -> bool {
     const TMPFS_MAGIC: i128 = 0x0102_1994;
-    fs::fstatfs(file).is_ok_and(|on| i128::from(on.f_type) == TMPFS_MAGIC)
+    fs::fstatfs(file).is_ok_and(|stat| i128::from(stat.f_type) == TMPFS_MAGIC)
 }
 
-/// The limit of `ulimit -f` in bytes. By default, a write beyond it kills the process.
+/// Returns the limit of `ulimit -f` in bytes. By default, a write beyond it kills the process.
 pub(crate) fn file_size_limit() -> Option<u64> {
     rustix::process::getrlimit(rustix::process::Resource::Fsize).current
 }
 
-/// The user and the group that own the files of this process.
+/// Returns the effective user id and group id, which own the files that this process creates.
 pub fn own_ids() -> (u32, u32) {
     (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw())
 }
 
-/// The device of a file as `major:minor`.
+/// Returns the device of a file as `major:minor`.
 pub fn device_name(file: &Metadata) -> String {
     format!("{}:{}", fs::major(file.dev()), fs::minor(file.dev()))
 }
@@ -112,7 +116,8 @@ pub fn link(file: &File, path: &Path) -> io::Result<()> {
     Ok(fs::linkat(CWD, unnamed, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
 }
 
-/// Asks the kernel to drop the clean pages of a range from its cache, and to begin writing the dirty ones.
+/// Asks the kernel to drop the clean pages of a range from its cache, and to begin writing the
+/// dirty ones.
 pub fn drop_cache(file: &File, offset: u64, len: usize) {
     let _refused = fs::fadvise(file, offset, NonZeroU64::new(len as u64), Advice::DontNeed);
 }
@@ -124,7 +129,8 @@ pub fn set_direct(file: &File, direct: bool) -> io::Result<()> {
     Ok(fs::fcntl_setfl(file, flags)?)
 }
 
-/// Whether a direct write failed because of its buffer: the kernel cannot read it, or needs another alignment.
+/// Whether a direct write failed because of its buffer: the kernel cannot read it, or needs another
+/// alignment.
 pub fn is_bad_buffer(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::FAULT | Errno::INVAL))
 }
@@ -150,11 +156,11 @@ pub fn reserve_holes(file: &File) -> io::Result<()> {
     // XFS demands free space for the whole range of a call, even for the parts that have blocks.
     let (len_bytes, mut offset) = (file.metadata()?.len(), 0);
     while offset < len_bytes {
-        let start = fs::seek(file, fs::SeekFrom::Hole(offset)).unwrap_or(offset);
-        let data = fs::seek(file, fs::SeekFrom::Data(start)).ok();
-        offset = data.filter(|data| *data > start).unwrap_or(len_bytes);
-        if start < offset {
-            reserve(file, start..offset)?;
+        let hole_start = fs::seek(file, fs::SeekFrom::Hole(offset)).unwrap_or(offset);
+        let hole_end = fs::seek(file, fs::SeekFrom::Data(hole_start)).ok();
+        offset = hole_end.filter(|end| *end > hole_start).unwrap_or(len_bytes);
+        if hole_start < offset {
+            reserve(file, hole_start..offset)?;
         }
     }
     Ok(())
@@ -162,20 +168,22 @@ pub fn reserve_holes(file: &File) -> io::Result<()> {
 
 const FUSE_SUPER_MAGIC: fs::FsWord = 0x6573_5546;
 
-/// Whether a program provides the file system of `path`, as it does for a mounted bucket.
+/// Whether `path` is on a FUSE file system, such as a mounted bucket.
 pub fn is_fuse(path: &Path) -> bool {
-    fs::statfs(path).is_ok_and(|on| on.f_type == FUSE_SUPER_MAGIC)
+    fs::statfs(path).is_ok_and(|stat| stat.f_type == FUSE_SUPER_MAGIC)
 }
 
-/// Whether a new, empty file can only be written from its first byte to its last, as on a mount that uploads the bytes
-/// as they arrive.
+/// Whether a new, empty file can only be written from its first byte to its last, as on a mount
+/// that uploads the bytes as they arrive.
 ///
 /// # Errors
 /// If the trial write fails for another reason.
 pub fn is_append_only(file: &File) -> io::Result<bool> {
-    if !fs::fstatfs(file).is_ok_and(|on| on.f_type == FUSE_SUPER_MAGIC) {
+    if !fs::fstatfs(file).is_ok_and(|stat| stat.f_type == FUSE_SUPER_MAGIC) {
         return Ok(false);
     }
+
+    // Try to write the second byte before the first.
     match file.write_at(&[0], 1).as_ref().map_err(Errno::from_io_error) {
         Ok(_) => file.set_len(0).map(|()| false),
         Err(Some(Errno::SPIPE | Errno::OPNOTSUPP | Errno::INVAL | Errno::PERM)) => Ok(true),
@@ -183,7 +191,8 @@ pub fn is_append_only(file: &File) -> io::Result<bool> {
     }
 }
 
-/// Closes a file. Unlike `drop`, this reports a failure: shares and mounted buckets may store the data only now.
+/// Closes a file. Unlike `drop`, this reports a failure: network shares and mounted buckets may
+/// store the data only when the file is closed.
 pub fn close(file: File) -> io::Result<()> {
     Ok(nix::unistd::close(file)?)
 }

@@ -1,15 +1,15 @@
-//! How much memory this process can use, on Linux.
+//! Determines how much memory this process can use, on Linux.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// Reads a file of the kernel.
-type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
+/// Reads a file in `/proc` or `/sys`. Tests replace it.
+type ReadFile<'r> = &'r dyn Fn(&Path) -> Option<String>;
 
-/// The files of a control group.
-struct Names {
+/// The names of the memory controller's files in one version of cgroups.
+struct CgroupFiles {
     root: &'static str,
     limits: &'static [&'static str],
     used: &'static str,
@@ -17,65 +17,70 @@ struct Names {
     cached: [&'static str; 2],
 }
 
-const V2: Names = Names {
+const V2: CgroupFiles = CgroupFiles {
     root: "/sys/fs/cgroup",
     limits: &["memory.max", "memory.high"],
     used: "memory.current",
     cached: ["active_file", "inactive_file"],
 };
-const V1: Names = Names {
+const V1: CgroupFiles = CgroupFiles {
     root: "/sys/fs/cgroup/memory",
     limits: &["memory.limit_in_bytes"],
     used: "memory.usage_in_bytes",
     cached: ["total_active_file", "total_inactive_file"],
 };
 
-/// Returns the available memory of the machine, or the limit of a control group of this process if that is lower. Returns
-/// `None` if the system reports neither.
+/// Returns the available memory of the machine, or the limit of a control group of this process if
+/// that is lower. Returns `None` if the system reports neither.
 pub fn cache_bytes() -> Option<u64> {
-    lowest(&|path| fs::read_to_string(path).ok(), false)
+    lowest_limit(&|path| fs::read_to_string(path).ok(), false)
 }
 
 /// Like [`cache_bytes`], less what the control groups use and cannot give back.
 pub fn free_memory() -> Option<u64> {
-    lowest(&|path| fs::read_to_string(path).ok(), true)
+    lowest_limit(&|path| fs::read_to_string(path).ok(), true)
 }
 
 /// How much more memory the control groups of this process allow, or `None` if they set no limit.
 pub fn free_in_cgroup() -> Option<u64> {
-    lowest_of_groups(&|path| fs::read_to_string(path).ok(), true)
+    lowest_cgroup_limit(&|path| fs::read_to_string(path).ok(), true)
 }
 
-fn lowest(read: Read<'_>, less_used: bool) -> Option<u64> {
+/// Returns the lower of the machine's available memory and [`lowest_cgroup_limit`], in bytes.
+fn lowest_limit(read: ReadFile<'_>, subtract_used: bool) -> Option<u64> {
     let available = read("/proc/meminfo".as_ref())
         .and_then(|text| field(&text, "MemAvailable:")?.checked_mul(1024));
-    lowest_of_groups(read, less_used).into_iter().chain(available).min()
+    lowest_cgroup_limit(read, subtract_used).into_iter().chain(available).min()
 }
 
-fn lowest_of_groups(read: Read<'_>, less_used: bool) -> Option<u64> {
-    let of_groups = groups(read).into_iter().filter_map(|(dir, names)| {
+/// Returns the lowest memory limit of the cgroups of this process. With `subtract_used`, each limit
+/// is reduced by what its cgroup uses, apart from the page cache, which the kernel can reclaim.
+fn lowest_cgroup_limit(read: ReadFile<'_>, subtract_used: bool) -> Option<u64> {
+    let limits = cgroup_dirs(read).into_iter().filter_map(|(dir, files)| {
         let number = |name: &&str| read(&dir.join(name))?.trim().parse::<u64>().ok();
-        let limit = names.limits.iter().filter_map(number).min()?;
-        let used = number(&names.used).filter(|_| less_used).unwrap_or_default();
+        let limit = files.limits.iter().filter_map(number).min()?;
+        let used = number(&files.used).filter(|_| subtract_used).unwrap_or_default();
         let stat = read(&dir.join("memory.stat")).unwrap_or_default();
-        let cached = names.cached.iter().filter_map(|name| field(&stat, name)).sum();
+        let cached = files.cached.iter().filter_map(|name| field(&stat, name)).sum();
         Some(limit.saturating_sub(used.saturating_sub(cached)))
     });
-    of_groups.min()
+    limits.min()
 }
 
-/// The directories of the control groups of this process, with their parents, whose limits apply too.
-fn groups(read: Read<'_>) -> Vec<(PathBuf, &'static Names)> {
+/// Returns the directories of the cgroups of this process, and those of their parents, whose limits
+/// apply too.
+fn cgroup_dirs(read: ReadFile<'_>) -> Vec<(PathBuf, &'static CgroupFiles)> {
     let mut dirs = Vec::new();
     for line in read("/proc/self/cgroup".as_ref()).unwrap_or_default().lines() {
-        let (names, group) = match *line.splitn(3, ':').collect::<Vec<_>>() {
+        // A line is `id:controllers:path`, and names no controller for cgroup v2.
+        let (files, group) = match *line.splitn(3, ':').collect::<Vec<_>>() {
             [_, "", group] => (&V2, group),
             [_, "memory", group] => (&V1, group),
             _ => continue,
         };
         // A container may see its own group as the root.
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        dirs.extend(groups.map(|group| (Path::new(names.root).join(group), names)));
+        dirs.extend(groups.map(|group| (Path::new(files.root).join(group), files)));
     }
     dirs
 }
@@ -112,7 +117,7 @@ mod tests {
                 };
                 Some(text.to_owned())
             };
-            [false, true].map(|less_used| lowest(&read, less_used).unwrap())
+            [false, true].map(|subtract_used| lowest_limit(&read, subtract_used).unwrap())
         };
         assert_eq!(of("0::/other\n"), [9 * 1024; 2]);
         assert_eq!(of("0::/pod/job\n"), [5000, 3600]);

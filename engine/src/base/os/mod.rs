@@ -1,7 +1,8 @@
 //! What the engine needs from the operating system beyond `std`.
 //!
-//! On systems other than Linux, the engine reads files into memory and writes only temporary ones. Two modules have
-//! their own parts for Linux: `source` maps files, and `staging` creates outputs. Start at `linux.rs`.
+//! On systems other than Linux, the engine reads files into memory and writes only temporary ones.
+//! Two modules have their own parts for Linux: `source` maps files, and `staging` creates outputs.
+//! Start at `linux.rs`.
 
 mod attributes;
 #[cfg_attr(target_os = "linux", path = "linux.rs")]

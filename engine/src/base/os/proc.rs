@@ -1,4 +1,5 @@
-//! The processes, mounts and file locks that `/proc` shows. Other systems than Linux show none.
+//! Lists the processes, mounts and file locks in `/proc`. On other systems than Linux, there are
+//! none.
 //!
 //! The tables are parsed line by line, because `procfs_core` rejects a whole table for one line
 //! that it does not understand.
@@ -39,61 +40,65 @@ impl Process {
         const NAME_BYTES: usize = 15;
 
         let name = program.get(..NAME_BYTES).unwrap_or(program);
-        let all = Self::all().into_iter().flatten();
-        all.filter(|process| process.name().is_some_and(|own| own == name)).collect()
+        let processes = Self::all().into_iter().flatten();
+        processes.filter(|process| process.name().is_some_and(|actual| actual == name)).collect()
     }
 
-    /// The path of `entry` in the directory of the process.
+    /// Returns the path of `entry` in the directory of the process.
     pub fn path(self, entry: &str) -> PathBuf {
         format!("/proc/{}/{entry}", self.id).into()
     }
 
-    /// The name of the program.
+    /// Returns the name of the program, which the kernel may have truncated.
     pub fn name(self) -> Option<String> {
         Some(fs::read_to_string(self.path("comm")).ok()?.trim_end_matches('\n').to_owned())
     }
 
-    /// The arguments after the name of the program.
+    /// Returns the arguments after the name of the program.
     pub fn arguments(self) -> Option<Vec<String>> {
         let line = fs::read_to_string(self.path("cmdline")).ok()?;
         Some(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
     }
 
-    /// The paths of its control groups.
+    /// Returns the paths of the control groups of the process.
     pub fn cgroups(self) -> Vec<String> {
         let groups = ProcessCGroups::from_file(self.path("cgroup")).into_iter().flatten();
         groups.map(|group| group.pathname).collect()
     }
 
-    /// The links to its open files.
+    /// Returns the links in `/proc` to the open files of the process.
     pub fn descriptors(self) -> impl Iterator<Item = PathBuf> {
         fs::read_dir(self.path("fd")).into_iter().flatten().flatten().map(|entry| entry.path())
     }
 
-    /// Whether the process has `file` open, or `None` if it shows no open file at all.
+    /// Returns whether the process has `file` open, or `None` if none of its open files can be
+    /// seen.
     pub fn has_open(self, file: &Metadata) -> Option<bool> {
-        let mut open = self.descriptors().filter_map(|link| link.metadata().ok()).peekable();
-        open.peek()?;
-        Some(open.any(|one| (one.dev(), one.ino()) == (file.dev(), file.ino())))
+        let mut open_files = self.descriptors().filter_map(|link| link.metadata().ok()).peekable();
+        open_files.peek()?;
+        Some(open_files.any(|open| (open.dev(), open.ino()) == (file.dev(), file.ino())))
     }
 }
 
-/// The file locks of all processes, or `None` if the system does not list them. The processes that
-/// wait for a lock follow its holder.
+/// Returns the file locks of all processes, or `None` if the system does not list them. The
+/// processes that wait for a lock follow its holder.
 pub(crate) fn locks() -> Option<Vec<Lock>> {
     Some(parse_locks(&fs::read_to_string("/proc/locks").ok()?))
 }
 
+/// Parses the text of `/proc/locks`, and skips invalid lines.
 pub(crate) fn parse_locks(table: &str) -> Vec<Lock> {
     let parsed = table.lines().filter_map(|line| Locks::from_read(line.as_bytes()).ok());
     parsed.flat_map(|locks| locks.0).collect()
 }
 
-/// The mounts that this process sees. Of several mounts at one place, the last hides the others.
+/// Returns the mounts that this process sees. Of several mounts at one place, the last hides the
+/// others.
 pub fn mounts() -> Vec<MountInfo> {
     parse_mounts(&String::from_utf8_lossy(&fs::read("/proc/self/mountinfo").unwrap_or_default()))
 }
 
+/// Parses the text of `/proc/self/mountinfo`, and skips invalid lines.
 pub(crate) fn parse_mounts(table: &str) -> Vec<MountInfo> {
     // `procfs_core` leaves the kernel's escapes in a mount point.
     const ESCAPES: [(&str, &str); 4] =

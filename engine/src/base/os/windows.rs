@@ -6,7 +6,7 @@ use std::{
     os::windows::fs::{FileExt as _, MetadataExt as _},
 };
 
-/// Unlike those of Unix, these calls move the position of the file.
+/// Reads and writes at an offset. Unlike those of Unix, these calls move the position of the file.
 pub trait FileExt {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
@@ -15,35 +15,36 @@ pub trait FileExt {
 impl FileExt for File {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let len = buffer.len();
-        repeat(len, io::ErrorKind::UnexpectedEof, |done| {
+        transfer_all(len, io::ErrorKind::UnexpectedEof, |done| {
             self.seek_read(&mut buffer[done..], offset + done as u64)
         })
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        repeat(bytes.len(), io::ErrorKind::WriteZero, |done| {
+        transfer_all(bytes.len(), io::ErrorKind::WriteZero, |done| {
             self.seek_write(&bytes[done..], offset + done as u64)
         })
     }
 }
 
-/// Calls `transfer` until it has moved `len` bytes.
-fn repeat(
+/// Calls `transfer` with the number of bytes done so far, until it has moved `len` bytes. Fails
+/// with `zero_error` if a call moves nothing.
+fn transfer_all(
     len: usize,
-    stuck: io::ErrorKind,
+    zero_error: io::ErrorKind,
     mut transfer: impl FnMut(usize) -> io::Result<usize>,
 ) -> io::Result<()> {
     let mut done = 0;
     while done < len {
         match transfer(done)? {
-            0 => return Err(stuck.into()),
-            more => done += more,
+            0 => return Err(zero_error.into()),
+            moved => done += moved,
         }
     }
     Ok(())
 }
 
-/// What Windows does not have is 0.
+/// Provides the Unix fields of a file's metadata. A field that Windows lacks is 0.
 pub trait MetadataExt {
     fn ino(&self) -> u64;
     fn dev(&self) -> u64 {
@@ -70,7 +71,8 @@ pub trait MetadataExt {
 }
 
 impl MetadataExt for Metadata {
-    /// Stable Rust does not give the id of a file. The time of creation tells most replaced files apart.
+    /// Stable Rust does not give the id of a file. The time of creation tells most replaced files
+    /// apart.
     fn ino(&self) -> u64 {
         self.creation_time()
     }
@@ -93,7 +95,7 @@ pub trait FileTypeExt {
 
 impl FileTypeExt for FileType {}
 
-/// Only outputs have a mode, and `staging` refuses those before anything calls this.
+/// Ignores the mode. Only outputs have one, and `staging` refuses those before anything calls this.
 pub trait OpenOptionsExt {
     fn mode(&mut self, _: u32) -> &mut Self {
         self

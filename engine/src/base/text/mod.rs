@@ -1,4 +1,4 @@
-//! Text for people, whoever shows it: a terminal, a page, a log.
+//! Prepares text for display in a terminal, on a web page or in a log.
 //!
 //! `visible` makes text from files safe to show, `size` prints a number of bytes.
 

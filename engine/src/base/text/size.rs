@@ -1,15 +1,17 @@
 //! Sizes as etcdutl prints them: go-humanize's `Bytes`, in powers of 1000.
 
-/// `bytes` in the largest unit that gives at least 1, with one decimal below 10: `688 kB`, `1.0 MB`.
+/// Formats `bytes` in the largest unit that gives at least 1, with one decimal below 10: `688 kB`,
+/// `1.0 MB`.
 ///
-/// As in go-humanize, a quotient of logarithms selects the unit. Integer arithmetic would print 999,999,999,999,999 bytes as
-/// `1000 TB`, where etcdutl prints `1.0 PB`.
+/// As in go-humanize, a quotient of logarithms selects the unit. Integer arithmetic would print
+/// 999,999,999,999,999 bytes as `1000 TB`, where etcdutl prints `1.0 PB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 10 {
         return format!("{bytes} B");
     }
     let exponent = ((bytes as f64).ln() / 1000f64.ln()).floor();
+    // Round to one decimal.
     let value = (bytes as f64 / 1000f64.powf(exponent) * 10.0 + 0.5).floor() / 10.0;
     let unit = UNITS[(exponent as usize).min(UNITS.len() - 1)];
     let decimals = usize::from(value < 10.0 && exponent >= 0.0);

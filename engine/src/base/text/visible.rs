@@ -1,10 +1,10 @@
-//! Text made safe to show: keys, names and paths come from files that somebody else wrote.
+//! Makes text safe to show, because keys, names and paths come from files that somebody else wrote.
 
 use std::fmt::Write;
 
-/// Escapes everything in `bytes` that a terminal or a browser would obey or hide: control characters, direction marks,
-/// invisible characters and bytes that are not UTF-8. A backslash stays as it is, because messages of the engine hold escaped
-/// keys already.
+/// Escapes everything in `bytes` that a terminal or a browser would obey or hide: control
+/// characters, direction marks, invisible characters and bytes that are not UTF-8. A backslash
+/// stays as it is, because messages of the engine hold escaped keys already.
 pub fn visible(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -13,27 +13,29 @@ pub fn visible(bytes: &[u8]) -> String {
         out.push_str(unchanged);
         push_escaped(&mut out, rest);
         for &byte in chunk.invalid() {
-            push_byte(&mut out, byte);
+            push_hex_escape(&mut out, byte);
         }
     }
     out
 }
 
+/// Appends `text` to `out`, with its control and invisible characters escaped.
 fn push_escaped(out: &mut String, text: &str) {
     for c in text.chars() {
         match c {
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
-            c if c.is_ascii_control() => push_byte(out, c as u8),
+            c if c.is_ascii_control() => push_hex_escape(out, c as u8),
             c if c.is_control() || is_hidden(c) => out.extend(c.escape_unicode()),
             c => out.push(c),
         }
     }
 }
 
-/// Whether a terminal shows nothing for `c` or reorders the text after it. These are the characters that Unicode calls default
-/// ignorable, which include all direction marks; line breaks; annotations; and noncharacters, which HTML forbids.
+/// Whether a terminal shows nothing for `c` or reorders the text after it. These are the characters
+/// that Unicode calls default ignorable, which include all direction marks; line breaks;
+/// annotations; and noncharacters, which HTML forbids.
 pub(crate) fn is_hidden(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
@@ -43,7 +45,7 @@ pub(crate) fn is_hidden(c: char) -> bool {
         || u32::from(c) & 0xfffe == 0xfffe
 }
 
-fn push_byte(out: &mut String, byte: u8) {
+fn push_hex_escape(out: &mut String, byte: u8) {
     write_infallible(out, format_args!("\\x{byte:02x}"));
 }
 

@@ -3,13 +3,14 @@
 /// How far a cut may move back. Anything longer is not a word, but a path, a key or encoded data.
 const LONGEST_WORD: usize = 40;
 
-/// Returns how many bytes of `text` to keep, at most `most`, so that the cut is between two words if possible.
-pub(crate) fn whole_words(text: &[u8], most: usize) -> usize {
-    if text.len() <= most {
+/// Returns how many bytes of `text` to keep, at most `max_len`, so that the cut is between two
+/// words if possible.
+pub(crate) fn whole_words(text: &[u8], max_len: usize) -> usize {
+    if text.len() <= max_len {
         return text.len();
     }
-    let first = most.saturating_sub(LONGEST_WORD).max(1);
-    (first..=most).rev().find(|at| text.get(*at) == Some(&b' ')).unwrap_or(most)
+    let earliest = max_len.saturating_sub(LONGEST_WORD).max(1);
+    (earliest..=max_len).rev().find(|cut| text.get(*cut) == Some(&b' ')).unwrap_or(max_len)
 }
 
 #[cfg(test)]

@@ -16,13 +16,13 @@ pub(super) enum Part {
 impl Part {
     /// Whether Go prints `byte` unescaped in this part.
     fn is_plain(self, byte: u8) -> bool {
-        let also: &[u8] = match self {
+        let extra: &[u8] = match self {
             Part::Host | Part::Zone => b"!$&'()*+,;=:[]<>\"",
             Part::User => b"$&+,;=",
             Part::Path => b"$&+,/:;=@",
             Part::Fragment => b"$&+,/:;=?@!()*",
         };
-        byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || also.contains(&byte)
+        byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || extra.contains(&byte)
     }
 
     /// Whether `byte` may be written as `escape` in this part of an input URL.
@@ -37,7 +37,7 @@ impl Part {
     }
 }
 
-/// Decodes the escapes in `text`.
+/// Decodes the escapes in `text`. Fails for an escape or a character that `part` does not allow.
 pub(super) fn unescape(text: &str, part: Part) -> Result<Vec<u8>, UrlReason> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -45,8 +45,8 @@ pub(super) fn unescape(text: &str, part: Part) -> Result<Vec<u8>, UrlReason> {
         if byte == b'%' {
             let escape = rest.get(..3).unwrap_or(rest);
             let value = hex_value(escape).filter(|&value| part.may_be_escaped(escape, value));
-            let refused = || UrlReason::Escape(String::from_utf8_lossy(escape).into_owned());
-            decoded.push(value.ok_or_else(refused)?);
+            let invalid_escape = || UrlReason::Escape(String::from_utf8_lossy(escape).into_owned());
+            decoded.push(value.ok_or_else(invalid_escape)?);
             rest = rest.get(3..).unwrap_or_default();
             continue;
         }
@@ -59,7 +59,7 @@ pub(super) fn unescape(text: &str, part: Part) -> Result<Vec<u8>, UrlReason> {
     Ok(decoded)
 }
 
-/// The value of `%XY`.
+/// Returns the byte that the escape `%XY` stands for.
 fn hex_value(escape: &[u8]) -> Option<u8> {
     let &[b'%', high, low] = escape else { return None };
     let (high, low) = (char::from(high).to_digit(16)?, char::from(low).to_digit(16)?);
@@ -79,7 +79,8 @@ pub(super) fn escape(bytes: &[u8], part: Part) -> String {
     escaped
 }
 
-/// Prints a path or fragment as Go does: unchanged if its escaping is valid, otherwise escaped again.
+/// Prints a path or fragment as Go does: unchanged if its escaping is valid, otherwise escaped
+/// again.
 pub(super) fn reprint(text: &str, part: Part) -> Result<String, UrlReason> {
     let decoded = unescape(text, part)?;
     let legal = |byte: u8| part.is_plain(byte) || b"!$&'()*+,;=:@[]%".contains(&byte);

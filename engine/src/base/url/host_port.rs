@@ -32,12 +32,12 @@ impl<'a> HostPort<'a> {
         (!name.contains(['[', ']']) && !parts.port.contains(['[', ']'])).then_some(parts)
     }
 
-    /// The host without brackets.
+    /// Returns the host without brackets.
     pub fn bare_host(self) -> &'a str {
         self.host.trim_matches(['[', ']'])
     }
 
-    /// The port, if it is a number.
+    /// Returns the port, if it is a number.
     pub fn port_number(self) -> Option<u16> {
         self.port.parse().ok()
     }

@@ -1,4 +1,5 @@
-//! URLs of members, parsed and printed as etcd does. This module knows nothing about members or clusters.
+//! URLs of members, parsed and printed as etcd does. This module knows nothing about members or
+//! clusters.
 
 mod escape;
 mod host_port;

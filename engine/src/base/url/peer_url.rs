@@ -1,8 +1,9 @@
 //! Peer URLs, parsed and printed as etcd does.
 //!
-//! A member's id is a hash of the text of its URLs, so the text must be exactly what etcd prints: the output of Go's
-//! net/url after parsing. This module follows the rules of Go 1.26 and those that etcd adds: the scheme is http, https,
-//! unix or unixs, and with http and https the URL is `host:port` without a path.
+//! A member's id is a hash of the text of its URLs, so the text must be exactly what etcd prints:
+//! the output of Go's net/url after parsing. This module follows the rules of Go 1.26 and those
+//! that etcd adds: the scheme is http, https, unix or unixs, and with http and https the URL is
+//! `host:port` without a path.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -32,46 +33,46 @@ pub struct UrlError {
     pub reason: UrlReason,
 }
 
-/// Why etcd refuses a URL, in etcd's words.
+/// Explains why etcd refuses a URL, in etcd's words.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UrlReason {
-    /// A byte below 0x20, or 0x7f.
+    /// The URL contains a byte below 0x20, or 0x7f.
     #[error("invalid control character in URL")]
     ControlCharacter,
     /// There is nothing before the first colon.
     #[error("missing protocol scheme")]
     MissingScheme,
-    /// `host:port` without a scheme in front.
+    /// The URL is `host:port`, without a scheme in front.
     #[error(
         "first path segment in URL cannot contain colon (begin the URL with http:// or https://)"
     )]
     ColonInFirstSegment,
-    /// Another scheme.
+    /// The scheme is missing, or is not one that etcd supports.
     #[error("URL scheme must be http, https, unix, or unixs")]
     Scheme,
-    /// http or https without a port.
+    /// An http or https URL has no port.
     #[error("URL address does not have the form \"host:port\"")]
     HostPort,
-    /// http or https with a path, even if it is only `/`.
+    /// An http or https URL has a path, even if it is only `/`.
     #[error("URL must not contain a path")]
     Path,
-    /// A `%` without two hex digits after it, or an escaped character that a host cannot contain.
+    /// A `%` is not followed by two hex digits, or escapes a character that a host cannot contain.
     #[error("invalid URL escape {0:?}")]
     Escape(String),
-    /// A character that a host cannot contain.
+    /// The host contains an invalid character.
     #[error("invalid character {0:?} in host name")]
     HostCharacter(char),
     /// The host is followed by something other than a colon and digits.
     #[error("invalid port {0:?} after host")]
     Port(String),
-    /// Square brackets in the wrong place, or around something that is not an IPv6 address.
+    /// Square brackets are in the wrong place, or enclose something that is not an IPv6 address.
     #[error("invalid IP-literal")]
     IpLiteral,
-    /// An opening square bracket without a closing one.
+    /// An opening square bracket has no closing one.
     #[error("missing ']' in host")]
     Bracket,
-    /// A character that a user name or password cannot contain.
+    /// The user name or password contains an invalid character.
     #[error("invalid userinfo")]
     Userinfo,
 }
@@ -86,7 +87,8 @@ impl PeerUrl {
         parse(text).map_err(|reason| UrlError { url: text.to_owned(), reason })
     }
 
-    /// Parses a comma-separated list, such as the value of `--initial-advertise-peer-urls`, and sorts it.
+    /// Parses a comma-separated list, such as the value of `--initial-advertise-peer-urls`, and
+    /// sorts it.
     ///
     /// # Errors
     /// If etcd refuses one of the URLs. It also refuses an empty item.
@@ -96,21 +98,22 @@ impl PeerUrl {
         Ok(urls)
     }
 
-    /// The URL as etcd prints, stores and hashes it.
+    /// Returns the URL as etcd prints, stores and hashes it.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The parts that etcd 3.7 compares to decide whether two URLs have the same address, apart from DNS lookups:
-    /// scheme, host with any IP address in canonical form, and path. User, query, and the rest of a `unix:` URL without
-    /// slashes are ignored; 3.6 compares these too.
+    /// Returns the parts that etcd 3.7 compares to decide whether two URLs have the same address,
+    /// apart from DNS lookups: scheme, host with any IP address in canonical form, and path. User,
+    /// query, and the rest of a `unix:` URL without slashes are ignored; 3.6 compares these too.
     pub(crate) fn address(&self) -> (&str, Vec<u8>, &[u8]) {
-        let over_ip = self.scheme.starts_with("http");
-        let host = canonical_ip(&self.host, over_ip).map(String::into_bytes);
+        let is_tcp = self.scheme.starts_with("http");
+        let host = canonical_ip(&self.host, is_tcp).map(String::into_bytes);
         (&self.scheme, host.unwrap_or_else(|| self.host.clone()), &self.path)
     }
 
-    /// Scheme, host without brackets, and port. `None` for a Unix socket, or if the port is not a number.
+    /// Returns the scheme, the host without brackets, and the port. Returns `None` for a Unix
+    /// socket, or if the port is not a number.
     pub(crate) fn over_ip(&self) -> Option<(&str, &str, u16)> {
         let host =
             std::str::from_utf8(&self.host).ok().filter(|_| self.scheme.starts_with("http"))?;
@@ -145,6 +148,8 @@ impl fmt::Display for PeerUrl {
     }
 }
 
+/// Parses `text` as Go's `url.Parse` does, rebuilds it as `URL.String` prints it, and then applies
+/// etcd's rules for the scheme, host and path.
 fn parse(text: &str) -> Result<PeerUrl, UrlReason> {
     let (url, fragment) = text.split_once('#').unwrap_or((text, ""));
     if url.bytes().any(|byte| byte < 0x20 || byte == 0x7f) {
@@ -154,8 +159,8 @@ fn parse(text: &str) -> Result<PeerUrl, UrlReason> {
         let before_query = url.split('?').next().unwrap_or_default();
         let segment = before_query.split('/').next().unwrap_or_default();
         // A bare `host:port` is the usual mistake; report it as Go does.
-        let slip = segment.contains(':');
-        return Err(if slip { UrlReason::ColonInFirstSegment } else { UrlReason::Scheme });
+        let is_host_port = segment.contains(':');
+        return Err(if is_host_port { UrlReason::ColonInFirstSegment } else { UrlReason::Scheme });
     };
     let scheme = scheme.to_ascii_lowercase();
     let (rest, query) = match rest.split_once('?') {
@@ -170,8 +175,9 @@ fn parse(text: &str) -> Result<PeerUrl, UrlReason> {
         // Without a slash, everything up to the query is kept as it is, and the URL has no host.
         printed.push_str(rest);
     } else if let Some(authority) = rest.strip_prefix("//") {
-        let (authority, after) = authority.split_at(authority.find('/').unwrap_or(authority.len()));
-        path = after;
+        let (authority, after_authority) =
+            authority.split_at(authority.find('/').unwrap_or(authority.len()));
+        path = after_authority;
         let user;
         (user, host) = split_authority(authority)?;
         if user.is_some() || !host.is_empty() || !path.is_empty() {
@@ -220,7 +226,8 @@ fn split_scheme(url: &str) -> Result<Option<(&str, &str)>, UrlReason> {
     }
 }
 
-/// The user as Go prints it, and the decoded host with port.
+/// Splits `user:password@host:port`. Returns the userinfo as Go prints it, and the decoded host
+/// with its port.
 fn split_authority(authority: &str) -> Result<(Option<String>, Vec<u8>), UrlReason> {
     let Some((user, host)) = authority.rsplit_once('@') else {
         return Ok((None, decode_host(authority)?));
@@ -238,19 +245,22 @@ fn split_authority(authority: &str) -> Result<(Option<String>, Vec<u8>), UrlReas
     Ok((Some(printed), host))
 }
 
+/// Validates `host`, which may have a port and may be an IPv6 literal in brackets, and decodes its
+/// escapes.
 fn decode_host(host: &str) -> Result<Vec<u8>, UrlReason> {
     match host.rfind('[') {
         Some(0) => {}
         Some(_) => return Err(UrlReason::IpLiteral),
         None => {
-            // If there are several colons, Go takes the first one for http and the last one otherwise; etcd refuses the
-            // http URL in any case.
+            // If there are several colons, Go takes the first one for http and the last one
+            // otherwise; etcd refuses the http URL in any case.
             if let Some(colon) = host.rfind(':') {
                 check_port(&host[colon..])?;
             }
             return escape::unescape(host, Part::Host);
         }
     }
+
     let (address, port) = host.rsplit_once(']').ok_or(UrlReason::Bracket)?;
     check_port(port)?;
     let address = address.strip_prefix('[').unwrap_or(address);
@@ -264,6 +274,7 @@ fn decode_host(host: &str) -> Result<Vec<u8>, UrlReason> {
     Ok([b"[", literal.as_slice(), b"]", port.as_bytes()].concat())
 }
 
+/// Checks that `colon_port` is empty, or a colon followed by nothing but digits.
 fn check_port(colon_port: &str) -> Result<(), UrlReason> {
     let digits = colon_port.strip_prefix(':').or(colon_port.is_empty().then_some(""));
     match digits {
@@ -280,13 +291,13 @@ fn is_ipv6(literal: &[u8]) -> bool {
         && parts.next().is_none_or(|zone| !zone.is_empty())
 }
 
-/// `host:port` with the IP address in canonical form, or `None` if the host is a name. Leading zeros of a TCP port are
-/// removed.
-fn canonical_ip(host: &[u8], over_ip: bool) -> Option<String> {
+/// Returns `[address]:port` with the IP address in canonical form, or `None` if the host is a name.
+/// Leading zeros of a TCP port are removed.
+fn canonical_ip(host: &[u8], is_tcp: bool) -> Option<String> {
     let host = std::str::from_utf8(host).ok()?;
     let parts = HostPort::split_strictly(host).unwrap_or(HostPort { host, port: "" });
     let address = parts.bare_host().parse::<IpAddr>().ok()?.to_canonical();
-    let port = if over_ip { parts.port.trim_start_matches('0') } else { parts.port };
+    let port = if is_tcp { parts.port.trim_start_matches('0') } else { parts.port };
     Some(format!("[{address}]:{port}"))
 }
 
