@@ -4,6 +4,7 @@
 
 use std::num::NonZero;
 
+// The wire types.
 pub const INTEGER: u64 = 0;
 pub const FIXED64: u64 = 1;
 pub const BYTES: u64 = 2;
@@ -11,8 +12,11 @@ pub const GROUP_START: u64 = 3;
 pub const GROUP_END: u64 = 4;
 pub const FIXED32: u64 = 5;
 
-/// Reads the fields of a message, which may be a part of a longer value. Like prost, a `STRICT` cursor refuses an integer
-/// with more than 64 bits; like Go, the other one drops those bits.
+/// The length of a varint with 64 bits.
+const MAX_VARINT_BYTES: usize = 10;
+
+/// Reads the fields of a message, which may be a part of a longer value. Like prost, a `STRICT`
+/// cursor refuses an integer with more than 64 bits; like Go, the other one drops those bits.
 #[derive(Clone, Copy, Debug)]
 pub struct Cursor<'a, const STRICT: bool> {
     rest: &'a [u8],
@@ -48,7 +52,7 @@ pub enum Stored<'a> {
 /// The cursor that reads as Go does.
 pub type Reader<'a> = Cursor<'a, false>;
 
-/// Why bytes are no message, with an offset in the whole value.
+/// Why bytes are not a valid message. Each `usize` is an offset in the whole value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
     /// The message ends inside an integer.
@@ -61,14 +65,14 @@ pub(crate) enum Fault {
     Bytes(usize, Key),
     /// This stored key has no valid field number.
     Number(usize, u64),
-    /// The field has no value of its own, or an unknown wire type.
+    /// The field starts or ends a group, or has an unknown wire type.
     WireType(Key),
 }
 
 impl<'a, const STRICT: bool> Cursor<'a, STRICT> {
-    /// Creates a cursor for the message that begins at the offset `at` of `value`.
-    pub fn new(value: &'a [u8], at: usize) -> Self {
-        Self { rest: value.get(at..).unwrap_or_default(), end: value.len() }
+    /// Creates a cursor for the message that begins at `offset` in `value`.
+    pub fn new(value: &'a [u8], offset: usize) -> Self {
+        Self { rest: value.get(offset..).unwrap_or_default(), end: value.len() }
     }
 
     /// The bytes that were not read yet.
@@ -95,6 +99,7 @@ impl<'a, const STRICT: bool> Cursor<'a, STRICT> {
             return Ok(None);
         }
         let (offset, key) = (self.offset(), self.integer()?);
+        // The low three bits are the wire type. The rest is the field number, which is at least 1.
         match u32::try_from(key) {
             Ok(narrow @ 8..) => Ok(Some(Key { number: narrow >> 3, wire_type: key & 7, offset })),
             _ => Err(Fault::Number(offset, key)),
@@ -130,10 +135,12 @@ impl<'a, const STRICT: bool> Cursor<'a, STRICT> {
     #[inline(always)]
     pub fn integer(&mut self) -> Result<u64, Fault> {
         // The tenth byte can only contribute one bit.
-        let fits = |rest: &[u8]| self.rest.len() - rest.len() < 10 || self.rest[9] <= 1;
+        let fits =
+            |rest: &[u8]| self.rest.len() - rest.len() < MAX_VARINT_BYTES || self.rest[9] <= 1;
         let Some((value, rest)) = varint(self.rest).filter(|(_, rest)| !STRICT || fits(rest))
         else {
-            let fault = if self.rest.len() < 10 { Fault::Integer } else { Fault::Overlong };
+            let fault =
+                if self.rest.len() < MAX_VARINT_BYTES { Fault::Integer } else { Fault::Overlong };
             return Err(fault(self.offset()));
         };
         self.rest = rest;
@@ -156,14 +163,15 @@ pub fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     }
 }
 
-/// Returns a varint and its length. The result fits into two registers, so the callers need no stack for it.
+/// Returns a varint and its length. The result fits into two registers, so the callers need no
+/// stack for it.
 #[inline(never)]
 fn long_varint(bytes: &[u8]) -> Option<(u64, NonZero<usize>)> {
     let mut value = 0_u64;
-    for (at, byte) in bytes.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * at);
+    for (index, byte) in bytes.iter().take(MAX_VARINT_BYTES).enumerate() {
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if *byte < 0x80 {
-            return Some((value, NonZero::new(at + 1)?));
+            return Some((value, NonZero::new(index + 1)?));
         }
     }
     None

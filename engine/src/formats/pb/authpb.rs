@@ -11,14 +11,14 @@ pub struct UserAddOptions {
 /// The value of a record in bucket `authUsers`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct User {
-    /// The bcrypt hash of the password, or empty for a user without a password.
+    /// The user's name.
     #[prost(bytes = "vec", tag = "1")]
     pub name: Vec<u8>,
-    /// Names of the user's roles, sorted. These are bytes, although etcd's type is `string`: servers up to 3.6 accept
-    /// any bytes.
+    /// The bcrypt hash of the password, or empty for a user without a password.
     #[prost(bytes = "vec", tag = "2")]
     pub password: Vec<u8>,
-    /// Options of the user.
+    /// Names of the user's roles, sorted. These are bytes, although etcd's type is `string`:
+    /// servers up to 3.6 accept any bytes.
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub roles: Vec<Vec<u8>>,
     /// Options given when the user was added.
@@ -34,7 +34,7 @@ pub enum PermissionType {
     Read = 0,
     /// Puts and deletes.
     Write = 1,
-    /// Both.
+    /// Both reads and writes.
     ReadWrite = 2,
 }
 
@@ -47,7 +47,8 @@ pub struct Permission {
     /// The key, or the first key of the range.
     #[prost(bytes = "vec", tag = "2")]
     pub key: Vec<u8>,
-    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the exclusive end of the range.
+    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the
+    /// exclusive end of the range.
     #[prost(bytes = "vec", tag = "3")]
     pub range_end: Vec<u8>,
 }

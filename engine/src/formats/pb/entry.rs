@@ -25,17 +25,18 @@ pub enum Decoded {
 }
 
 impl Decoded {
-    /// An entry without a type is a normal entry, which is the default in protobuf.
+    /// Decodes the data of `entry`. An entry without a type is a normal entry, which is the default
+    /// in protobuf.
     pub(crate) fn from_entry(entry: &EntryRef<'_>) -> Self {
         Self::new(entry.r#type.unwrap_or_default(), entry.data)
     }
 
-    /// Decodes the data of an entry of type `kind`. Source: etcd `applyEntryNormal`. Data that is not an
-    /// `InternalRaftRequest`, or contains a v2 request, belongs to the v2 API.
+    /// Decodes the data of an entry of type `kind`. Source: etcd `applyEntryNormal`. Data that is
+    /// not an `InternalRaftRequest`, or contains a v2 request, belongs to the v2 API.
     pub fn new(kind: i32, data: &[u8]) -> Self {
         match EntryType::try_from(kind) {
             Ok(EntryType::Normal) if data.is_empty() => Decoded::Empty,
-            Ok(EntryType::Normal) => Self::normal(data),
+            Ok(EntryType::Normal) => Self::decode_normal(data),
             Ok(EntryType::ConfChange) => {
                 ConfChange::decode(data).map_or(Decoded::Unknown, Decoded::ConfChange)
             }
@@ -43,8 +44,10 @@ impl Decoded {
         }
     }
 
-    fn normal(data: &[u8]) -> Self {
-        // A request is large, so it is decoded where it stays.
+    /// Decodes the data of a normal entry. A v2 request is either wrapped in an
+    /// `InternalRaftRequest`, or stored by itself.
+    fn decode_normal(data: &[u8]) -> Self {
+        // The struct is large, so decode directly into its box.
         let mut request = Box::<InternalRaftRequest>::default();
         match request.merge(data).map(|()| request.v2.take()) {
             Ok(Some(request)) => Decoded::V2(Box::new(request)),
@@ -69,7 +72,8 @@ impl EntryRef<'_> {
         self.r#type.unwrap_or_default() == EntryType::Normal as i32
     }
 
-    /// The v3 request in the entry, or `None` if it has something else or cannot be decoded.
+    /// Returns the v3 request in the entry, or `None` if the entry contains something else or
+    /// cannot be decoded.
     pub(crate) fn request(&self) -> Option<InternalRaftRequest> {
         match Decoded::from_entry(self) {
             Decoded::Request(request) => Some(*request),
@@ -77,7 +81,8 @@ impl EntryRef<'_> {
         }
     }
 
-    /// The removal that the entry asks for. A normal entry is not decoded.
+    /// Returns the member removal that the entry proposes, if any. This is cheap for a normal
+    /// entry, which is not decoded.
     pub(crate) fn removal(&self) -> Option<Removal> {
         if self.is_normal() {
             return None;

@@ -12,7 +12,8 @@ pub enum AlarmType {
     Corrupt = 2,
 }
 
-/// The key of a record in bucket `alarm`. As in all proto3 messages, fields with the value zero are not written.
+/// The key of a record in bucket `alarm`. As in all proto3 messages, fields with the value zero are
+/// not written.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct AlarmMember {
     /// The member that raised the alarm; etcd's `memberID`.

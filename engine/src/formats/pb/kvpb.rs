@@ -6,7 +6,8 @@ pub struct RangeRequest {
     /// The key, or the first key of a range.
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the exclusive end of the range.
+    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the
+    /// exclusive end of the range.
     #[prost(bytes = "vec", tag = "2")]
     pub range_end: Vec<u8>,
     /// Maximum number of keys to return, or 0 for all.
@@ -73,7 +74,8 @@ pub struct DeleteRangeRequest {
     /// The key, or the first key of a range.
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the exclusive end of the range.
+    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the
+    /// exclusive end of the range.
     #[prost(bytes = "vec", tag = "2")]
     pub range_end: Vec<u8>,
     /// Whether to return the deleted records. With authentication, this needs read permission.

@@ -9,7 +9,8 @@ pub struct Lease {
     /// The granted time to live in seconds; etcd's `TTL`.
     #[prost(int64, tag = "2")]
     pub ttl: i64,
-    /// Remaining time in seconds at the last checkpoint, or 0 if there is no checkpoint; etcd's `RemainingTTL`.
+    /// Remaining time in seconds at the last checkpoint, or 0 if there is no checkpoint; etcd's
+    /// `RemainingTTL`.
     #[prost(int64, tag = "3")]
     pub remaining_ttl: i64,
 }

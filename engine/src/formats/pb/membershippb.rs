@@ -1,4 +1,5 @@
-//! Package membershippb: requests about the cluster (`api/membershippb/membership.proto`). Since 3.5.
+//! Package membershippb: requests about the cluster (`api/membershippb/membership.proto`). Since
+//! 3.5.
 
 /// Attributes that a member publishes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -1,4 +1,5 @@
-//! Package raftpb: the data that raft stores (`raftpb/raft.proto`). Proto2; repeated fields are not packed.
+//! Package raftpb: the data that raft stores (`raftpb/raft.proto`). Proto2; repeated fields are not
+//! packed.
 
 /// The type of an entry's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]

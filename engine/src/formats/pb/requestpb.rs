@@ -1,8 +1,8 @@
-//! Package etcdserverpb: the message in every entry, and requests for leases, alarms and authentication
-//! (`api/etcdserverpb/{raft_internal,rpc,etcdserver}.proto`).
+//! Package etcdserverpb: the message in every entry, and requests for leases, alarms and
+//! authentication (`api/etcdserverpb/{raft_internal,rpc,etcdserver}.proto`).
 //!
-//! Names, passwords and data of the v2 API are bytes, although etcd's type is `string`: its servers up to 3.6 also
-//! accept invalid UTF-8.
+//! Names, passwords and data of the v2 API are bytes, although etcd's type is `string`: its servers
+//! up to 3.6 also accept invalid UTF-8.
 
 use super::{
     authpb::{Permission, UserAddOptions},
@@ -229,7 +229,8 @@ pub struct AuthRoleRevokePermissionRequest {
     pub range_end: Vec<u8>,
 }
 
-/// A request of the v2 API, up to 3.6; etcd's `Request`. Only two kinds of these requests change the db.
+/// A request of the v2 API, up to 3.6; etcd's `Request`. Only two kinds of these requests change
+/// the db.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct V2Request {
     /// Id of the request; etcd's `ID`.
@@ -286,10 +287,10 @@ pub struct V2Request {
 }
 
 impl V2Request {
-    /// Whether etcd 3.7 ignores this request. 3.7 does not know v2 requests and decodes the bytes as an
-    /// [`InternalRaftRequest`], in which an empty path is an empty range request. A path starts with `/`, which is not
-    /// a valid field, so with a path decoding fails and the server stops. The health check of 3.4 and SYNC requests
-    /// have no path.
+    /// Returns whether etcd 3.7 ignores this request. 3.7 does not know v2 requests and decodes the
+    /// bytes as an [`InternalRaftRequest`], in which an empty path is an empty range request. A
+    /// path starts with `/`, which is not a valid field, so with a path decoding fails and the
+    /// server stops. The health check of 3.4 and SYNC requests have no path.
     pub fn is_passed_over(&self) -> bool {
         self.id != 0 && self.path.is_empty() && self.val.is_empty() && self.prev_value.is_empty()
     }
@@ -300,7 +301,7 @@ impl V2Request {
 pub enum KeyWrite<'r> {
     /// A put.
     Put(&'r PutRequest),
-    /// Deletes a key or a range.
+    /// A deletion of a key or a range.
     Delete(&'r DeleteRangeRequest),
 }
 

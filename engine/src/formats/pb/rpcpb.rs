@@ -1,7 +1,8 @@
-//! Package etcdserverpb: requests that are not in the log, and responses (`api/etcdserverpb/rpc.proto`).
+//! Package etcdserverpb: requests that are not in the log, and responses
+//! (`api/etcdserverpb/rpc.proto`).
 //!
-//! A key with its value is sent as it is stored, because a record of bucket `key` is an encoded `mvccpb.KeyValue`. So
-//! fields of this type are bytes here; on the wire, both look the same.
+//! A key with its value is sent as it is stored, because a record of bucket `key` is an encoded
+//! `mvccpb.KeyValue`. So fields of this type are bytes here; on the wire, both look the same.
 
 use super::{authpb::Permission, etcdserverpb::AlarmMember};
 
@@ -122,7 +123,7 @@ pub enum Response {
     Txn(TxnResponse),
 }
 
-/// A request of a stream of watches.
+/// A client's message on a watch stream.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WatchRequest {
     /// The request.
@@ -130,7 +131,7 @@ pub struct WatchRequest {
     pub ask: Option<WatchAsk>,
 }
 
-/// What a client asks of a stream of watches; etcd's `request_union`.
+/// What a client requests on a watch stream; etcd's `request_union`.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum WatchAsk {
     /// Start a watch.
@@ -139,7 +140,7 @@ pub enum WatchAsk {
     /// End a watch.
     #[prost(message, tag = "2")]
     Cancel(WatchCancelRequest),
-    /// Report how far the watches are.
+    /// Report the revision that the watches have reached.
     #[prost(message, tag = "3")]
     Progress(Nothing),
 }
@@ -150,7 +151,8 @@ pub struct WatchCreateRequest {
     /// The key, or the first key of a range. Empty for the smallest key.
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the exclusive end of the range.
+    /// Empty for `key` alone, a single zero byte for all keys from `key` on, otherwise the
+    /// exclusive end of the range.
     #[prost(bytes = "vec", tag = "2")]
     pub range_end: Vec<u8>,
     /// The first revision to report, or 0 for the next one.
@@ -191,13 +193,13 @@ pub struct WatchCancelRequest {
     pub watch_id: i64,
 }
 
-/// A message of a stream of watches.
+/// A server's message on a watch stream.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct WatchResponse {
     /// The header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// The watch, or −1 for all of the stream.
+    /// The id of the watch, or −1 for all watches of the stream.
     #[prost(int64, tag = "2")]
     pub watch_id: i64,
     /// Whether the watch was started.
@@ -402,7 +404,7 @@ pub struct StatusResponse {
     /// Size of the database in bytes.
     #[prost(int64, tag = "3")]
     pub db_size: i64,
-    /// The member that leads.
+    /// The id of the leader.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
     /// Index of the last committed entry.
@@ -440,7 +442,7 @@ pub struct DowngradeInfo {
     /// Whether it is in progress.
     #[prost(bool, tag = "1")]
     pub enabled: bool,
-    /// The version after it.
+    /// The version to which the cluster is downgraded.
     #[prost(string, tag = "2")]
     pub target_version: String,
 }
@@ -548,7 +550,8 @@ pub struct AuthNamesResponse {
     /// The header.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// The names. These are bytes, although etcd's type is `string`: servers up to 3.6 store any bytes.
+    /// The names. These are bytes, although etcd's type is `string`: servers up to 3.6 store any
+    /// bytes.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub names: Vec<Vec<u8>>,
 }

@@ -1,4 +1,5 @@
-//! Package snappb: the outer message of a snapfile (`server/etcdserver/api/snap/snappb/snap.proto`). Proto2.
+//! Package snappb: the outer message of a snapfile
+//! (`server/etcdserver/api/snap/snappb/snap.proto`). Proto2.
 
 /// A [`super::raftpb::Snapshot`] with its checksum.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -1,8 +1,9 @@
 //! Package etcdserverpb: transactions (`api/etcdserverpb/rpc.proto`), without recursion.
 //!
-//! A transaction can contain other transactions. Servers up to 3.6 decode any depth, 3.7 decodes [`MAX_MESSAGE_DEPTH`].
-//! Here all of them are in a single list, each before the ones that it contains. So decoding, encoding, copying,
-//! comparing and dropping a deeply nested transaction cannot overflow the stack.
+//! A transaction can contain other transactions. Servers up to 3.6 decode any depth, 3.7 decodes
+//! [`MAX_MESSAGE_DEPTH`]. Here all of them are in a single list, each before the ones that it
+//! contains. So decoding, encoding, copying, comparing and dropping a deeply nested transaction
+//! cannot overflow the stack.
 
 use prost::{
     DecodeError, Message,
@@ -21,6 +22,17 @@ use super::{
 /// Maximum nesting depth of messages that 3.7 decodes, including the outermost message.
 pub const MAX_MESSAGE_DEPTH: usize = 10_000;
 
+// The field numbers of `TxnRequest`.
+const TXN_COMPARE: u32 = 1;
+const TXN_SUCCESS: u32 = 2;
+const TXN_FAILURE: u32 = 3;
+
+// The field numbers of `RequestOp`.
+const OP_RANGE: u32 = 1;
+const OP_PUT: u32 = 2;
+const OP_DELETE_RANGE: u32 = 3;
+const OP_TXN: u32 = 4;
+
 /// Identifies a transaction in a [`TxnRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId(usize);
@@ -29,7 +41,7 @@ impl TxnId {
     /// The transaction that contains all others.
     pub const OUTERMOST: Self = Self(0);
 
-    /// Its index in the list.
+    /// Returns the position of the transaction in the list of its request.
     pub fn index(self) -> usize {
         self.0
     }
@@ -73,16 +85,17 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// The operations of one branch.
+    /// Returns the operations of the success branch or of the failure branch.
     pub fn branch(&self, success: bool) -> &[RequestOp] {
         if success { &self.success } else { &self.failure }
     }
 
-    /// The operations of both branches.
+    /// Returns the operations of both branches.
     pub fn ops(&self) -> impl Iterator<Item = &RequestOp> {
         self.success.iter().chain(&self.failure)
     }
 
+    /// Returns the ids of the transactions that are directly nested in either branch.
     fn nested(&self) -> impl Iterator<Item = TxnId> {
         self.ops().filter_map(|op| match op.request {
             Some(Request::Txn(id)) => Some(id),
@@ -95,159 +108,177 @@ impl Txn {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnRequest {
     /// Never empty. A nested transaction comes after the one that contains it.
-    all: Vec<Txn>,
+    txns: Vec<Txn>,
 }
 
 impl Default for TxnRequest {
     fn default() -> Self {
-        Self { all: vec![Txn::default()] }
+        Self { txns: vec![Txn::default()] }
     }
 }
 
 impl From<Txn> for TxnRequest {
     fn from(outermost: Txn) -> Self {
-        Self { all: vec![outermost] }
+        Self { txns: vec![outermost] }
     }
 }
 
 impl TxnRequest {
-    /// The transaction that contains all others.
+    /// Returns the transaction that contains all others.
     pub fn outermost(&self) -> &Txn {
         // The list is never empty.
-        static NONE: Txn = Txn { compare: Vec::new(), success: Vec::new(), failure: Vec::new() };
-        self.all.first().unwrap_or(&NONE)
+        static EMPTY: Txn = Txn { compare: Vec::new(), success: Vec::new(), failure: Vec::new() };
+        self.txns.first().unwrap_or(&EMPTY)
     }
 
-    /// A transaction nested in `holder`, or `None` if the id belongs to another request.
-    pub fn nested(&self, holder: TxnId, id: TxnId) -> Option<&Txn> {
+    /// Returns the transaction `id` that is nested in `parent`, or `None` if the id belongs to
+    /// another request.
+    pub fn nested(&self, parent: TxnId, id: TxnId) -> Option<&Txn> {
         // Ids must increase, so following them always ends, even if they are invalid.
-        if id > holder { self.all.get(id.0) } else { None }
+        if id > parent { self.txns.get(id.0) } else { None }
     }
 
-    /// Number of transactions.
+    /// Returns the number of transactions, including the outermost one.
     pub fn count(&self) -> usize {
-        self.all.len()
+        self.txns.len()
     }
 
-    /// Appends `inner` to a branch of `holder` and returns its id.
-    pub fn nest(&mut self, holder: TxnId, success: bool, inner: Txn) -> TxnId {
-        let id = TxnId(self.all.len());
-        if let Some(holder) = self.all.get_mut(holder.0) {
-            let branch = if success { &mut holder.success } else { &mut holder.failure };
+    /// Appends `inner` to a branch of `parent` and returns its id.
+    pub fn nest(&mut self, parent: TxnId, success: bool, inner: Txn) -> TxnId {
+        let id = TxnId(self.txns.len());
+        if let Some(parent) = self.txns.get_mut(parent.0) {
+            let branch = if success { &mut parent.success } else { &mut parent.failure };
             branch.push(Request::Txn(id).into());
         }
-        self.all.push(inner);
+        self.txns.push(inner);
         id
     }
 
-    /// The nesting level of each transaction: 1 for the outermost, and 0 for transactions that are no longer part of it.
+    /// Returns the nesting level of each transaction: 1 for the outermost, and 0 for one that
+    /// cannot be reached from it.
     fn levels(&self) -> Vec<usize> {
-        let mut levels = vec![0_usize; self.all.len()];
+        let mut levels = vec![0_usize; self.txns.len()];
         if let Some(outermost) = levels.first_mut() {
             *outermost = 1;
         }
-        for (at, txn) in self.all.iter().enumerate() {
-            let level = levels.get(at).copied().unwrap_or_default();
-            for id in txn.nested().filter(|id| level > 0 && id.0 > at) {
-                if let Some(inner) = levels.get_mut(id.0) {
-                    *inner = level.saturating_add(1);
+        for (index, txn) in self.txns.iter().enumerate() {
+            let level = levels.get(index).copied().unwrap_or_default();
+            for id in txn.nested().filter(|id| level > 0 && id.0 > index) {
+                if let Some(nested_level) = levels.get_mut(id.0) {
+                    *nested_level = level.saturating_add(1);
                 }
             }
         }
         levels
     }
 
-    /// All transactions, each after the ones that it contains.
+    /// Returns all transactions, each after the ones that it contains.
     pub fn innermost_first(&self) -> impl Iterator<Item = (TxnId, &Txn)> {
-        self.all.iter().enumerate().rev().map(|(at, txn)| (TxnId(at), txn))
+        self.txns.iter().enumerate().rev().map(|(index, txn)| (TxnId(index), txn))
     }
 
-    /// All transactions with their nesting levels, each before the ones that it contains. The outermost has level 1.
+    /// Returns all transactions with their nesting levels, each before the ones that it contains.
+    /// The outermost has level 1.
     pub fn iter(&self) -> impl Iterator<Item = (usize, TxnId, &Txn)> {
-        let each = self.levels().into_iter().zip(&self.all).enumerate();
-        each.filter(|(_, (level, _))| *level > 0).map(|(at, (level, txn))| (level, TxnId(at), txn))
+        let txns = self.levels().into_iter().zip(&self.txns).enumerate();
+        txns.filter(|(_, (level, _))| *level > 0)
+            .map(|(index, (level, txn))| (level, TxnId(index), txn))
     }
 
-    /// Nesting depth of messages, counted from the request that contains the transaction. It is 2 for a transaction
-    /// without conditions and operations.
+    /// Returns the nesting depth of protobuf messages, counted from the request that contains the
+    /// transaction. It is 2 for a transaction without conditions and operations.
     pub fn message_depth(&self) -> usize {
         let depth = |(level, _, txn): (usize, TxnId, &Txn)| {
-            let own = level.saturating_mul(2);
-            let requests = txn.ops().any(|op| op.request.is_some());
-            let parts = !txn.compare.is_empty() || txn.ops().next().is_some();
-            own.saturating_add(if requests { 2 } else { usize::from(parts) })
+            // Each level takes two messages: the transaction, and the operation or request around
+            // it.
+            let txn_depth = level.saturating_mul(2);
+            let has_requests = txn.ops().any(|op| op.request.is_some());
+            let has_children = !txn.compare.is_empty() || txn.ops().next().is_some();
+            txn_depth.saturating_add(if has_requests { 2 } else { usize::from(has_children) })
         };
         self.iter().map(depth).max().unwrap_or_default()
     }
 
-    /// Whether messages are nested more than `most` levels deep, counted as in [`TxnRequest::message_depth`].
-    pub fn is_deeper_than(&self, most: usize) -> bool {
+    /// Returns whether messages are nested more than `max_depth` levels deep, counted as in
+    /// [`TxnRequest::message_depth`].
+    pub fn is_deeper_than(&self, max_depth: usize) -> bool {
         // Most transactions contain no others; for these, skip the exact computation.
-        self.count().saturating_mul(2).saturating_add(2) > most && self.message_depth() > most
+        self.count().saturating_mul(2).saturating_add(2) > max_depth
+            && self.message_depth() > max_depth
     }
 
-    /// Decodes field `tag` of the transaction at `holder` from `bytes`, with everything nested in it.
-    fn read(&mut self, holder: usize, tag: u32, bytes: &[u8]) -> Result<(), DecodeError> {
-        // Nested transactions that are still to be decoded.
-        let mut pending = Vec::new();
-        self.field(holder, tag, bytes, &mut pending)?;
-        while let Some((at, bytes)) = pending.pop() {
+    /// Decodes field `tag` of the transaction at `parent` from `bytes`, with everything nested in
+    /// it.
+    fn decode_tree(&mut self, parent: usize, tag: u32, bytes: &[u8]) -> Result<(), DecodeError> {
+        let mut undecoded_txns = Vec::new();
+        self.decode_field(parent, tag, bytes, &mut undecoded_txns)?;
+
+        while let Some((txn_index, bytes)) = undecoded_txns.pop() {
             for span in spans(bytes) {
-                let span = span.map_err(|error| refused(error.to_string()))?;
-                if let 1..=3 = span.field {
-                    self.field(at, span.field, inner(bytes, &span)?, &mut pending)?;
+                let span = span.map_err(|error| decode_error(error.to_string()))?;
+                if let TXN_COMPARE..=TXN_FAILURE = span.field {
+                    let body = message_body(bytes, &span)?;
+                    self.decode_field(txn_index, span.field, body, &mut undecoded_txns)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn field<'b>(
+    /// Decodes one `compare`, `success` or `failure` field of a protobuf `TxnRequest`, and adds it
+    /// to the transaction at `txn_index`. A nested transaction only gets an empty slot and is
+    /// queued in `undecoded_txns`, because recursion could overflow the stack.
+    fn decode_field<'b>(
         &mut self,
-        at: usize,
+        txn_index: usize,
         tag: u32,
         bytes: &'b [u8],
-        pending: &mut Vec<(usize, &'b [u8])>,
+        undecoded_txns: &mut Vec<(usize, &'b [u8])>,
     ) -> Result<(), DecodeError> {
         let mut op = RequestOp::default();
-        if tag != 1 {
+        if tag != TXN_COMPARE {
+            // The request is a `oneof`, so the last known field wins.
             for span in spans(bytes) {
-                let span = span.map_err(|error| refused(error.to_string()))?;
-                let (1..=4, body) = (span.field, inner(bytes, &span)) else { continue };
-                let body = body?;
+                let span = span.map_err(|error| decode_error(error.to_string()))?;
+                let OP_RANGE..=OP_TXN = span.field else { continue };
+                let body = message_body(bytes, &span)?;
                 op.request = Some(match span.field {
-                    1 => Request::Range(RangeRequest::decode(body)?),
-                    2 => Request::Put(PutRequest::decode(body)?),
-                    3 => Request::DeleteRange(DeleteRangeRequest::decode(body)?),
+                    OP_RANGE => Request::Range(RangeRequest::decode(body)?),
+                    OP_PUT => Request::Put(PutRequest::decode(body)?),
+                    OP_DELETE_RANGE => Request::DeleteRange(DeleteRangeRequest::decode(body)?),
                     _ => {
-                        let id = self.all.len();
-                        self.all.push(Txn::default());
-                        pending.push((id, body));
-                        Request::Txn(TxnId(id))
+                        let nested_index = self.txns.len();
+                        self.txns.push(Txn::default());
+                        undecoded_txns.push((nested_index, body));
+                        Request::Txn(TxnId(nested_index))
                     }
                 });
             }
         }
-        let compare = if tag == 1 { Some(Compare::decode(bytes)?) } else { None };
-        let Some(txn) = self.all.get_mut(at) else { return Ok(()) };
+        let compare = if tag == TXN_COMPARE { Some(Compare::decode(bytes)?) } else { None };
+
+        let Some(txn) = self.txns.get_mut(txn_index) else { return Ok(()) };
         match tag {
-            1 => txn.compare.extend(compare),
-            2 => txn.success.push(op),
+            TXN_COMPARE => txn.compare.extend(compare),
+            TXN_SUCCESS => txn.success.push(op),
             _ => txn.failure.push(op),
         }
         Ok(())
     }
 
-    /// Encoded length of each transaction in bytes.
-    fn lengths(&self) -> Vec<usize> {
-        let mut lengths = vec![0_usize; self.all.len()];
-        // Nested transactions come later in the list, so going backwards their lengths are already known.
-        for (at, txn) in self.all.iter().enumerate().rev() {
-            let compares = txn.compare.iter().map(|compare| field_len(1, compare.encoded_len()));
-            let ops = txn.ops().map(|op| field_len(2, op_len(op, at, &lengths)));
+    /// Returns the encoded length of each transaction in bytes.
+    fn encoded_lengths(&self) -> Vec<usize> {
+        let mut lengths = vec![0_usize; self.txns.len()];
+        // Nested transactions come later in the list, so going backwards their lengths are already
+        // known.
+        for (index, txn) in self.txns.iter().enumerate().rev() {
+            let compares =
+                txn.compare.iter().map(|compare| field_len(TXN_COMPARE, compare.encoded_len()));
+            // The keys of both branches have the same length.
+            let ops = txn.ops().map(|op| field_len(TXN_SUCCESS, op_len(op, index, &lengths)));
             let len = compares.chain(ops).sum();
-            if let Some(own) = lengths.get_mut(at) {
-                *own = len;
+            if let Some(slot) = lengths.get_mut(index) {
+                *slot = len;
             }
         }
         lengths
@@ -258,82 +289,101 @@ impl TxnRequest {
     deprecated,
     reason = "prost offers no other way to report an error in hand-written decoding"
 )]
-fn refused(why: impl Into<std::borrow::Cow<'static, str>>) -> DecodeError {
-    DecodeError::new(why)
+fn decode_error(message: impl Into<std::borrow::Cow<'static, str>>) -> DecodeError {
+    DecodeError::new(message)
 }
 
-/// The content of a field that must be a message.
-fn inner<'b>(bytes: &'b [u8], span: &super::wire::Span) -> Result<&'b [u8], DecodeError> {
+/// Returns the content of a field that must be a message.
+fn message_body<'b>(bytes: &'b [u8], span: &super::wire::Span) -> Result<&'b [u8], DecodeError> {
     match (span.kind, bytes.get(span.value.clone())) {
         (SpanKind::Bytes, Some(body)) => Ok(body),
-        _ => Err(refused("a transaction field has an unexpected wire type")),
+        _ => Err(decode_error("a transaction field has an unexpected wire type")),
     }
 }
 
-fn field_len(tag: u32, body: usize) -> usize {
-    key_len(tag) + encoded_len_varint(body as u64) + body
+/// Returns the encoded length of a length-delimited field, including its key and its length prefix.
+fn field_len(tag: u32, body_len: usize) -> usize {
+    key_len(tag) + encoded_len_varint(body_len as u64) + body_len
 }
 
-fn op_len(op: &RequestOp, at: usize, lengths: &[usize]) -> usize {
+/// Returns the encoded length of `op`, which belongs to the transaction at `txn_index`. A nested
+/// transaction with an invalid id is encoded as an empty one.
+fn op_len(op: &RequestOp, txn_index: usize, lengths: &[usize]) -> usize {
     match &op.request {
         None => 0,
-        Some(Request::Range(range)) => field_len(1, range.encoded_len()),
-        Some(Request::Put(put)) => field_len(2, put.encoded_len()),
-        Some(Request::DeleteRange(delete)) => field_len(3, delete.encoded_len()),
-        Some(Request::Txn(id)) if id.0 > at => {
-            field_len(4, lengths.get(id.0).copied().unwrap_or_default())
+        Some(Request::Range(range)) => field_len(OP_RANGE, range.encoded_len()),
+        Some(Request::Put(put)) => field_len(OP_PUT, put.encoded_len()),
+        Some(Request::DeleteRange(delete)) => field_len(OP_DELETE_RANGE, delete.encoded_len()),
+        Some(Request::Txn(id)) if id.0 > txn_index => {
+            field_len(OP_TXN, lengths.get(id.0).copied().unwrap_or_default())
         }
-        Some(Request::Txn(_)) => field_len(4, 0),
+        Some(Request::Txn(_)) => field_len(OP_TXN, 0),
     }
 }
 
-fn encode_head(tag: u32, len: usize, buf: &mut impl BufMut) {
+/// Writes the key and the length prefix of a length-delimited field.
+fn encode_field_header(tag: u32, len: usize, buf: &mut impl BufMut) {
     encode_key(tag, WireType::LengthDelimited, buf);
     encode_varint(len as u64, buf);
 }
 
 impl Message for TxnRequest {
     fn encode_raw(&self, buf: &mut impl BufMut) {
-        let lengths = self.lengths();
-        /// A transaction that is being encoded, and the index of its next operation. The success branch comes first.
-        struct Open<'t> {
-            at: usize,
+        let lengths = self.encoded_lengths();
+        /// A transaction that is being encoded, and the index of its next operation. The success
+        /// branch comes first.
+        struct OpenTxn<'t> {
+            index: usize,
             txn: &'t Txn,
-            next: usize,
+            next_op: usize,
         }
-        let begin = |at: usize, txn: &Txn, buf: &mut _| {
+        let encode_compares = |index: usize, txn: &Txn, buf: &mut _| {
             for compare in &txn.compare {
-                prost::encoding::message::encode(1, compare, buf);
+                prost::encoding::message::encode(TXN_COMPARE, compare, buf);
             }
-            at
+            index
         };
+
+        // An explicit stack takes the place of recursion.
         let outermost = self.outermost();
-        let mut open = vec![Open { at: begin(0, outermost, buf), txn: outermost, next: 0 }];
-        while let Some(Open { at, txn, next }) = open.last_mut() {
-            let (at, place) = (*at, *next);
-            *next = place.saturating_add(1);
-            let (tag, op) = match place.checked_sub(txn.success.len()) {
-                None => (2, txn.success.get(place)),
-                Some(place) => (3, txn.failure.get(place)),
+        let mut stack =
+            vec![OpenTxn { index: encode_compares(0, outermost, buf), txn: outermost, next_op: 0 }];
+        while let Some(OpenTxn { index, txn, next_op }) = stack.last_mut() {
+            let (index, op_index) = (*index, *next_op);
+            *next_op = op_index.saturating_add(1);
+            let (tag, op) = match op_index.checked_sub(txn.success.len()) {
+                None => (TXN_SUCCESS, txn.success.get(op_index)),
+                Some(op_index) => (TXN_FAILURE, txn.failure.get(op_index)),
             };
             let Some(op) = op else {
-                open.pop();
+                stack.pop();
                 continue;
             };
-            encode_head(tag, op_len(op, at, &lengths), buf);
+
+            encode_field_header(tag, op_len(op, index, &lengths), buf);
             match &op.request {
                 None => {}
-                Some(Request::Range(range)) => prost::encoding::message::encode(1, range, buf),
-                Some(Request::Put(put)) => prost::encoding::message::encode(2, put, buf),
-                Some(Request::DeleteRange(delete)) => {
-                    prost::encoding::message::encode(3, delete, buf);
+                Some(Request::Range(range)) => {
+                    prost::encoding::message::encode(OP_RANGE, range, buf)
                 }
-                Some(Request::Txn(id)) => match self.nested(TxnId(at), *id) {
+                Some(Request::Put(put)) => prost::encoding::message::encode(OP_PUT, put, buf),
+                Some(Request::DeleteRange(delete)) => {
+                    prost::encoding::message::encode(OP_DELETE_RANGE, delete, buf);
+                }
+                Some(Request::Txn(id)) => match self.nested(TxnId(index), *id) {
                     Some(txn) => {
-                        encode_head(4, lengths.get(id.0).copied().unwrap_or_default(), buf);
-                        open.push(Open { at: begin(id.0, txn, buf), txn, next: 0 });
+                        encode_field_header(
+                            OP_TXN,
+                            lengths.get(id.0).copied().unwrap_or_default(),
+                            buf,
+                        );
+                        stack.push(OpenTxn {
+                            index: encode_compares(id.0, txn, buf),
+                            txn,
+                            next_op: 0,
+                        });
                     }
-                    None => encode_head(4, 0, buf),
+                    None => encode_field_header(OP_TXN, 0, buf),
                 },
             }
         }
@@ -346,26 +396,27 @@ impl Message for TxnRequest {
         buf: &mut impl Buf,
         ctx: DecodeContext,
     ) -> Result<(), DecodeError> {
-        if !(1..=3).contains(&tag) {
+        if !(TXN_COMPARE..=TXN_FAILURE).contains(&tag) {
             return skip_field(wire_type, tag, buf, ctx);
         }
+
         check_wire_type(WireType::LengthDelimited, wire_type)?;
         let len = decode_varint(buf)?;
         match usize::try_from(len) {
             Ok(len) if len <= buf.remaining() => {
                 // A buffer that is in one piece, such as a WAL entry, needs no copy.
                 if let Some(bytes) = buf.chunk().get(..len) {
-                    return self.read(0, tag, bytes).map(|()| buf.advance(len));
+                    return self.decode_tree(0, tag, bytes).map(|()| buf.advance(len));
                 }
                 let bytes = buf.copy_to_bytes(len);
-                self.read(0, tag, &bytes)
+                self.decode_tree(0, tag, &bytes)
             }
-            _ => Err(refused("buffer underflow")),
+            _ => Err(decode_error("buffer underflow")),
         }
     }
 
     fn encoded_len(&self) -> usize {
-        self.lengths().first().copied().unwrap_or_default()
+        self.encoded_lengths().first().copied().unwrap_or_default()
     }
 
     fn clear(&mut self) {
@@ -389,7 +440,7 @@ mod tests {
         for level in 1..levels {
             at = request.nest(at, level % 2 == 0, Txn::default());
         }
-        request.all[at.0].success.push(put(b"k"));
+        request.txns[at.0].success.push(put(b"k"));
         request
     }
 
@@ -428,7 +479,7 @@ mod tests {
         assert_eq!(TxnRequest::default().message_depth(), 2);
         assert_eq!((chain(1).message_depth(), chain(4_999).message_depth()), (4, 10_000));
         let mut empty = chain(2);
-        empty.all[1].success = vec![RequestOp::default()];
+        empty.txns[1].success = vec![RequestOp::default()];
         assert_eq!(empty.message_depth(), 5);
     }
 
@@ -450,7 +501,7 @@ mod tests {
     fn ids_of_another_request_lead_nowhere() {
         let mut request = TxnRequest::default();
         for id in [TxnId::OUTERMOST, TxnId(7)] {
-            request.all[0].success.push(Request::Txn(id).into());
+            request.txns[0].success.push(Request::Txn(id).into());
         }
         assert_eq!((request.message_depth(), request.iter().count()), (4, 1));
         assert_eq!(request.encode_to_vec(), b"\x12\x02\x22\0\x12\x02\x22\0");

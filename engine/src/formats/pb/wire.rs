@@ -1,8 +1,10 @@
-//! Decodes the most frequent messages without allocating memory: [`KeyValueRef`], [`RecordRef`], [`EntryRef`].
+//! Decodes the most frequent messages without allocating memory: [`KeyValueRef`], [`RecordRef`],
+//! [`EntryRef`].
 //!
-//! They accept exactly the same bytes as the prost structs of the same name; a test compares them on mutated data. Go's
-//! decoders differ only on damage that no writer produces. Unknown fields are skipped, the last value of a repeated
-//! field wins, and a known field with the wrong wire type is an error.
+//! They accept exactly the same bytes as the prost structs of the same name; a test compares them
+//! on mutated data. Go's decoders differ only on damage that no writer produces. Unknown fields are
+//! skipped, the last value of a repeated field wins, and a known field with the wrong wire type is
+//! an error.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 
@@ -14,7 +16,7 @@ use crate::formats::protobuf::{
 /// Maximum nesting depth of groups, as in prost.
 const MAX_GROUPS: usize = 100;
 
-/// Why bytes are not a valid protobuf message. Offsets are from the start of the message.
+/// Explains why bytes are not a valid protobuf message. Offsets are from the start of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
@@ -88,15 +90,17 @@ impl<'a> KeyValueRef<'a> {
     /// If `bytes` is not a valid message.
     #[inline]
     pub fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
-        Self::decode_usual(bytes).map_or_else(|| Self::decode_any(bytes), Ok)
+        Self::decode_fast_path(bytes).map_or_else(|| Self::decode_general(bytes), Ok)
     }
 
     /// Decodes a put without a lease, with the fields in etcd's order. Most records are like this.
+    /// Returns `None` for any other message, valid or not.
     #[inline]
-    fn decode_usual(mut rest: &'a [u8]) -> Option<Self> {
-        /// Splits off a key of one byte and an integer of up to five.
+    fn decode_fast_path(mut rest: &'a [u8]) -> Option<Self> {
+        /// Splits off the one-byte field `key` and a varint of up to five bytes, and returns the
+        /// varint.
         #[inline(always)]
-        fn number(rest: &mut &[u8], key: u64) -> Option<i64> {
+        fn varint_field(rest: &mut &[u8], key: u64) -> Option<i64> {
             rest.split_off_first().filter(|first| u64::from(**first) == key)?;
             let mut value = 0;
             for shift in [0, 7, 14, 21, 28] {
@@ -108,18 +112,21 @@ impl<'a> KeyValueRef<'a> {
             }
             None
         }
-        let length = number(&mut rest, 1 << 3 | BYTES)?;
+
+        // A key is the field number, shifted left by three bits, and the wire type.
+        let length = varint_field(&mut rest, 1 << 3 | BYTES)?;
         let key = rest.split_off(..usize::try_from(length).ok()?)?;
-        let create_revision = number(&mut rest, 2 << 3 | INTEGER)?;
-        let mod_revision = number(&mut rest, 3 << 3 | INTEGER)?;
-        let version = number(&mut rest, 4 << 3 | INTEGER)?;
-        let length = number(&mut rest, 5 << 3 | BYTES)?;
+        let create_revision = varint_field(&mut rest, 2 << 3 | INTEGER)?;
+        let mod_revision = varint_field(&mut rest, 3 << 3 | INTEGER)?;
+        let version = varint_field(&mut rest, 4 << 3 | INTEGER)?;
+        let length = varint_field(&mut rest, 5 << 3 | BYTES)?;
         let put = Self { key, create_revision, mod_revision, version, value: rest, lease: 0 };
         (usize::try_from(length) == Ok(rest.len())).then_some(put)
     }
 
-    fn decode_any(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut fields = Fields(Cursor::new(bytes, 0));
+    /// Decodes any valid message, whatever the order of its fields.
+    fn decode_general(bytes: &'a [u8]) -> Result<Self, WireError> {
+        let mut fields = FieldReader(Cursor::new(bytes, 0));
         let mut message = Self::default();
         while let Some(key) = fields.key()? {
             match key.number {
@@ -135,7 +142,8 @@ impl<'a> KeyValueRef<'a> {
         Ok(message)
     }
 
-    /// The record that a put with this key, value and lease writes at `revision` if the key was `old` before.
+    /// Returns the record that a put with this key, value and lease writes at `revision`. `old` is
+    /// the previous record of the key, or `None` if the key does not exist.
     pub fn put_over(&self, old: Option<&KeyValueRef<'_>>, revision: i64) -> KeyValue {
         let (create_revision, version) =
             old.map_or((revision, 1), |old| (old.create_revision, old.version.saturating_add(1)));
@@ -149,29 +157,30 @@ impl<'a> KeyValueRef<'a> {
         }
     }
 
-    /// Encodes this message.
+    /// Encodes this message. As in proto3, fields that are zero or empty are left out.
     pub fn encode(&self) -> Vec<u8> {
         // Tags and lengths need less than 64 bytes.
         let len = self.key.len().saturating_add(self.value.len()).saturating_add(64);
         let mut out = Vec::with_capacity(len);
-        let number = |tag: u32, value: i64, out: &mut Vec<u8>| {
+        let write_int64 = |tag: u32, value: i64, out: &mut Vec<u8>| {
             if value != 0 {
                 prost::encoding::int64::encode(tag, &value, out);
             }
         };
-        let bytes = |tag: u32, value: &[u8], out: &mut Vec<u8>| {
+        let write_bytes = |tag: u32, value: &[u8], out: &mut Vec<u8>| {
             if !value.is_empty() {
                 encode_key(tag, WireType::LengthDelimited, out);
                 encode_varint(value.len() as u64, out);
                 out.extend_from_slice(value);
             }
         };
-        bytes(1, self.key, &mut out);
-        number(2, self.create_revision, &mut out);
-        number(3, self.mod_revision, &mut out);
-        number(4, self.version, &mut out);
-        bytes(5, self.value, &mut out);
-        number(6, self.lease, &mut out);
+
+        write_bytes(1, self.key, &mut out);
+        write_int64(2, self.create_revision, &mut out);
+        write_int64(3, self.mod_revision, &mut out);
+        write_int64(4, self.version, &mut out);
+        write_bytes(5, self.value, &mut out);
+        write_int64(6, self.lease, &mut out);
         out
     }
 }
@@ -193,7 +202,7 @@ impl<'a> RecordRef<'a> {
     /// # Errors
     /// If `bytes` is not a valid message.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut fields = Fields(Cursor::new(bytes, 0));
+        let mut fields = FieldReader(Cursor::new(bytes, 0));
         let mut message = Self::default();
         while let Some(key) = fields.key()? {
             match key.number {
@@ -227,7 +236,7 @@ impl<'a> EntryRef<'a> {
     /// # Errors
     /// If `bytes` is not a valid message.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, WireError> {
-        let mut fields = Fields(Cursor::new(bytes, 0));
+        let mut fields = FieldReader(Cursor::new(bytes, 0));
         let mut message = Self::default();
         while let Some(key) = fields.key()? {
             match key.number {
@@ -250,7 +259,8 @@ pub struct Span {
     pub field: u32,
     /// How the value is encoded.
     pub kind: SpanKind,
-    /// Position of the value from the start of the message. For [`SpanKind::Bytes`], this excludes the length prefix.
+    /// Position of the value from the start of the message. For [`SpanKind::Bytes`], this excludes
+    /// the length prefix.
     pub value: std::ops::Range<usize>,
 }
 
@@ -269,14 +279,14 @@ pub enum SpanKind {
 
 /// Iterates over the fields of a message. If the message is invalid, the last item is an error.
 pub fn spans(bytes: &[u8]) -> impl Iterator<Item = Result<Span, WireError>> {
-    let mut fields = Fields(Cursor::new(bytes, 0));
-    let mut ended = false;
+    let mut fields = FieldReader(Cursor::new(bytes, 0));
+    let mut has_failed = false;
     std::iter::from_fn(move || {
-        if ended {
+        if has_failed {
             return None;
         }
         let span = fields.span().transpose()?;
-        ended = span.is_err();
+        has_failed = span.is_err();
         Some(span)
     })
 }
@@ -297,9 +307,9 @@ impl From<Fault> for WireError {
 }
 
 /// Reads fields of known types, and skips the others, by the rules of prost.
-struct Fields<'a>(Cursor<'a, true>);
+struct FieldReader<'a>(Cursor<'a, true>);
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     #[inline(always)]
     fn key(&mut self) -> Result<Option<Key>, Fault> {
         match self.0.key()? {
@@ -308,23 +318,25 @@ impl<'a> Fields<'a> {
         }
     }
 
-    fn expect(&self, key: Key, wanted: u64) -> Result<(), WireError> {
+    fn check_wire_type(&self, key: Key, expected: u64) -> Result<(), WireError> {
         let (offset, field, wire_type) = (self.0.offset(), key.number, key.wire_type as u8);
-        let wrong = WireError::WireType { offset, field, wire_type };
-        if key.wire_type == wanted { Ok(()) } else { Err(wrong) }
+        let error = WireError::WireType { offset, field, wire_type };
+        if key.wire_type == expected { Ok(()) } else { Err(error) }
     }
 
     fn bytes(&mut self, key: Key) -> Result<&'a [u8], WireError> {
-        self.expect(key, BYTES)?;
+        self.check_wire_type(key, BYTES)?;
         Ok(self.0.delimited(key)?)
     }
 
     fn int64(&mut self, key: Key) -> Result<i64, WireError> {
-        self.expect(key, INTEGER)?;
+        self.check_wire_type(key, INTEGER)?;
         // Negative numbers are stored in two's complement.
         Ok(self.0.integer()?.cast_signed())
     }
 
+    /// Reads the next field, and returns where its value is. Returns `None` at the end of the
+    /// message.
     fn span(&mut self) -> Result<Option<Span>, WireError> {
         let Some(key) = self.key()? else { return Ok(None) };
         let start = self.0.offset();
@@ -337,19 +349,20 @@ impl<'a> Fields<'a> {
         Ok(Some(Span { field: key.number, kind, value: start..self.0.offset() }))
     }
 
-    /// Skips a field, including groups. No server writes one, so the list of the open ones stays without memory.
+    /// Skips the value after `key`, which may be a group with nested groups. No server writes
+    /// groups, so `open_groups` normally does not allocate.
     fn skip(&mut self, mut key: Key) -> Result<(), WireError> {
-        let mut open = Vec::new();
+        let mut open_groups = Vec::new();
         loop {
-            match (key.wire_type, open.len()) {
-                (GROUP_END, _) if open.pop() == Some(key.number) => {}
+            match (key.wire_type, open_groups.len()) {
+                (GROUP_END, _) if open_groups.pop() == Some(key.number) => {}
                 (GROUP_END, _) | (_, MAX_GROUPS..) => {
                     return Err(WireError::Group { offset: key.offset });
                 }
-                (GROUP_START, _) => open.push(key.number),
+                (GROUP_START, _) => open_groups.push(key.number),
                 _ => _ = self.0.value(key)?,
             }
-            if open.is_empty() {
+            if open_groups.is_empty() {
                 return Ok(());
             }
             key = self.key()?.ok_or(WireError::Truncated { offset: self.0.offset() })?;

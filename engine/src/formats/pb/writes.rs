@@ -11,35 +11,37 @@ use super::{
 #[derive(Clone, Copy, Debug)]
 pub struct Operation<'e> {
     pub change: KeyWrite<'e>,
-    /// The conditions that must all hold for it, as far as its own transaction has such.
+    /// The comparisons of its own transaction if it is in the success branch, and otherwise none.
     conditions: &'e [Compare],
 }
 
 impl Operation<'_> {
-    /// The operation only happens if this is the revision of its key, 0 for a key that does not exist. Kubernetes always sets
-    /// this.
+    /// Returns the mod revision that the key must have for the operation to run, if a comparison
+    /// requires one. 0 means that the key must not exist. Kubernetes always sets such a comparison.
     pub fn demands(&self) -> Option<i64> {
         let key = match self.change {
             KeyWrite::Put(put) => &put.key,
             KeyWrite::Delete(delete) => &delete.key,
         };
-        self.conditions.iter().filter(|one| one.key == *key).find_map(demanded)
+        self.conditions.iter().filter(|condition| condition.key == *key).find_map(demanded)
     }
 }
 
-/// Returns the revision that a condition requires for its key.
+/// Returns the mod revision that `condition` requires, if it compares that of a single key for
+/// equality.
 pub fn demanded(condition: &Compare) -> Option<i64> {
     let is_mod = condition.target == CompareTarget::Mod as i32;
     let is_equal = condition.result == CompareResult::Equal as i32;
-    let single = condition.range_end.is_empty();
-    (is_mod && is_equal && single).then_some(match condition.target_union {
+    let is_single_key = condition.range_end.is_empty();
+    (is_mod && is_equal && is_single_key).then_some(match condition.target_union {
         Some(TargetUnion::ModRevision(revision)) => revision,
         _ => 0,
     })
 }
 
 impl InternalRaftRequest {
-    /// All puts and deletions of the request, including those in both branches of its transactions, at any depth.
+    /// Returns all puts and deletions of the request, including those in both branches of its
+    /// transactions, at any depth.
     pub fn writes(&self) -> impl Iterator<Item = KeyWrite<'_>> {
         self.operations().map(|operation| operation.change)
     }
@@ -56,13 +58,14 @@ impl InternalRaftRequest {
         txns.any(|(_, _, txn)| !txn.compare.is_empty() || !txn.failure.is_empty())
     }
 
-    /// The same with their conditions.
+    /// Like [`Self::writes`], but returns each write with its conditions.
     pub(crate) fn operations(&self) -> impl Iterator<Item = Operation<'_>> {
-        let alone = self.put.iter().map(KeyWrite::Put);
-        let alone = alone.chain(self.delete_range.iter().map(KeyWrite::Delete));
+        let top_level = self.put.iter().map(KeyWrite::Put);
+        let top_level = top_level.chain(self.delete_range.iter().map(KeyWrite::Delete));
+
         let txns = self.txn.iter().flat_map(TxnRequest::iter).map(|(_, _, txn)| txn);
         let branches = txns.flat_map(|txn| [(&txn.success, &*txn.compare), (&txn.failure, &[])]);
-        let within = branches.flat_map(|(ops, conditions)| {
+        let in_txns = branches.flat_map(|(ops, conditions)| {
             let changes = ops.iter().filter_map(|op| match op.request.as_ref()? {
                 Request::Put(put) => Some(KeyWrite::Put(put)),
                 Request::DeleteRange(delete) => Some(KeyWrite::Delete(delete)),
@@ -71,12 +74,12 @@ impl InternalRaftRequest {
             });
             changes.map(move |change| Operation { change, conditions })
         });
-        alone.map(|change| Operation { change, conditions: &[] }).chain(within)
+        top_level.map(|change| Operation { change, conditions: &[] }).chain(in_txns)
     }
 }
 
 impl Decoded {
-    /// The operations of the entry, if it is a request.
+    /// Returns the puts and deletions of the entry. Only a v3 request has any.
     pub(crate) fn operations(&self) -> impl Iterator<Item = Operation<'_>> {
         let request = if let Self::Request(request) = self { Some(request) } else { None };
         request.into_iter().flat_map(|request| request.operations())
