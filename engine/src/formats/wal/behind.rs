@@ -7,8 +7,8 @@ use super::{
 };
 use crate::formats::pb::{etcdserverpb::Metadata, raftpb::HardState, walpb::Snapshot};
 
-/// Intact records after the end of a log. Checksums prove the records themselves, but not that nothing is missing
-/// before them.
+/// Holds the intact records after the end of a log. Checksums prove the records themselves, but not
+/// that nothing is missing before them.
 #[derive(Clone, Debug)]
 pub struct Behind<'a> {
     /// Start of the first record.
@@ -27,12 +27,14 @@ pub struct Behind<'a> {
     pub snapshots: Vec<Snapshot>,
     /// The ranges of intact records, in order.
     pub stretches: Vec<Stretch<'a>>,
-    /// The unreadable places before and between the records, in order. The first one is the end of the log.
+    /// The unreadable places before and between the records, in order. The first one is the end of
+    /// the log.
     pub gaps: Vec<Gap>,
     /// Whether the last record is followed by a damaged one.
     pub ends_damaged: bool,
-    /// Whether a hard state comes before one of the entries. A server writes entries, then a hard state, and syncs them
-    /// before the next entries. So all entries before this hard state were synced.
+    /// Whether a hard state comes before one of the entries. A server writes entries, then a hard
+    /// state, and syncs them before the next entries. So all entries before this hard state were
+    /// synced.
     pub has_later_write: bool,
 }
 
@@ -47,12 +49,12 @@ pub struct Gap {
     pub entries_before: usize,
     /// How many of [`Behind::stretches`] come before it.
     pub stretches_before: usize,
-    /// How many entries are lost here, or `None` if that is unknown. 0 is proven: by a checksum, because the only damaged
-    /// record is not an entry, or because the next entry follows in the same term. Higher numbers follow from the
-    /// indexes on both sides.
+    /// How many entries are lost here, or `None` if that is unknown. 0 is proven: by a checksum,
+    /// because the only damaged record is not an entry, or because the next entry follows in the
+    /// same term. Higher numbers follow from the indexes on both sides.
     pub lost: Option<u64>,
-    /// The kind of the damaged record, if there is only one and just its length word or checksum is wrong. A checksum
-    /// proves its data, so it counts as an intact record.
+    /// The kind of the damaged record, if there is only one and just its length word or checksum is
+    /// wrong. A checksum proves its data, so it counts as an intact record.
     pub recovered: Option<Kind>,
 }
 
@@ -72,17 +74,17 @@ pub struct BehindFacts {
 }
 
 impl Behind<'_> {
-    /// Index of the first entry after the end of the log.
+    /// Returns the index of the first entry after the end of the log.
     pub fn first_index(&self) -> Option<u64> {
         self.entries.first().map(|first| first.entry.index)
     }
 
-    /// Index of the last entry after the end of the log.
+    /// Returns the index of the last entry after the end of the log.
     pub fn last_index(&self) -> Option<u64> {
         self.entries.last().map(|last| last.entry.index)
     }
 
-    /// A summary of these records.
+    /// Returns a summary of these records.
     pub fn facts(&self) -> BehindFacts {
         let indexes = || self.entries.iter().map(|logged| logged.entry.index);
         BehindFacts {
@@ -94,7 +96,8 @@ impl Behind<'_> {
         }
     }
 
-    /// Total number of entries lost in all gaps and after the last record, or `None` if it is unknown.
+    /// Returns the total number of entries lost in all gaps and after the last record, or `None` if
+    /// it is unknown.
     pub fn lost(&self) -> Option<u64> {
         if self.ends_damaged {
             return None;

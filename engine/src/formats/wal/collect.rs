@@ -6,8 +6,8 @@ use super::{
     form,
     frame::{self, Frame},
     log::{At, Log, Segment},
-    read::Read,
-    search::{Found, Search},
+    read::Scan,
+    search::{FoundRecord, Search, WORD},
     stretch::Stretch,
 };
 use crate::formats::pb::etcdserverpb::Metadata;
@@ -19,24 +19,25 @@ pub(super) struct Stop {
     pub segment: usize,
     /// Offset in the segment.
     pub offset: u64,
-    /// Offset at which more records could start; see [`Read::rest`].
-    pub rest: u64,
-    /// See [`Read::unreadable`].
+    /// Offset at which more records could start; see [`Scan::resume_at`].
+    pub resume_at: u64,
+    /// See [`Scan::unreadable`].
     pub unreadable: bool,
-    /// The running checksum at `rest`.
+    /// The running checksum at `resume_at`.
     pub crc: u32,
 }
 
-/// Collects the records after `stop`. `reads` contains the result of reading each segment from its start.
+/// Collects the intact records after `stop`, or returns `None` if there are none. `scans` contains
+/// the result of reading each segment from its start.
 pub(super) fn collect<'a>(
     log: &Log<'a>,
     stop: Stop,
     segments: &[Segment<'a>],
-    reads: &[Read<'a>],
+    scans: &[Scan<'a>],
 ) -> Option<Behind<'a>> {
     let at = At { segment: segments.get(stop.segment)?.name, offset: stop.offset };
     let mut collector = Collector {
-        own: log.metadata,
+        owner: log.metadata,
         last: log.entries.last().map(|last| (last.entry.index, last.entry.term)),
         from: at,
         crc: stop.crc,
@@ -54,28 +55,31 @@ pub(super) fn collect<'a>(
             has_later_write: false,
         },
     };
-    for (at, segment) in segments.iter().enumerate().skip(stop.segment) {
-        let number = u32::try_from(at).unwrap_or(u32::MAX);
-        let (mut offset, mut unreadable) = (stop.rest, stop.unreadable);
-        if at > stop.segment {
-            let Some(read) = reads.get(at) else { break };
-            if !collector.add_segment(segment.name, number, read) {
+
+    for (i, segment) in segments.iter().enumerate().skip(stop.segment) {
+        let segment_index = u32::try_from(i).unwrap_or(u32::MAX);
+        let (mut offset, mut unreadable) = (stop.resume_at, stop.unreadable);
+        if i > stop.segment {
+            let Some(scan) = scans.get(i) else { break };
+            if !collector.add_segment(segment.name, segment_index, scan) {
                 break;
             }
-            (offset, unreadable) = (read.rest, read.unreadable);
+            (offset, unreadable) = (scan.resume_at, scan.unreadable);
         }
-        let next_segment_crc = reads.get(at.saturating_add(1)).and_then(|read| read.first_crc);
-        collector.add_rest(segment, number, (offset, unreadable), next_segment_crc);
+        let next_segment_crc = scans.get(i.saturating_add(1)).and_then(|scan| scan.first_crc);
+        collector.add_rest(segment, segment_index, (offset, unreadable), next_segment_crc);
     }
+
     let mut behind = collector.behind;
     let first = behind.gaps.first()?;
     behind.at = if first.recovered.is_some() { first.from } else { first.to };
     Some(behind)
 }
 
+/// Builds a [`Behind`] from alternating gaps and stretches.
 struct Collector<'a> {
     /// The owner of the log.
-    own: Option<Metadata>,
+    owner: Option<Metadata>,
     /// Index and term of the last entry so far.
     last: Option<(u64, u64)>,
     /// End of the last intact record so far.
@@ -86,159 +90,196 @@ struct Collector<'a> {
 }
 
 impl<'a> Collector<'a> {
-    /// Adds the records at the start of a segment. Returns false if the segment belongs to another member.
-    fn add_segment(&mut self, name: SegmentName, number: u32, read: &Read<'a>) -> bool {
-        if self.is_foreign(read) {
+    /// Adds the records at the start of a segment. Returns false if the segment belongs to another
+    /// member.
+    fn add_segment(&mut self, name: SegmentName, segment_index: u32, scan: &Scan<'a>) -> bool {
+        if self.is_foreign(scan) {
             return false;
         }
-        let Some(first) = read.first_crc else { return true };
+        let Some(first_crc) = scan.first_crc else { return true };
         let to = At { segment: name, offset: 0 };
-        let joins = self.crc != 0 && first == self.crc;
-        if !joins && read.records <= 1 {
+        let is_chained = self.crc != 0 && first_crc == self.crc;
+        if !is_chained && scan.records <= 1 {
             // If no record follows the checksum record, the checksum itself may be wrong.
             return true;
         }
-        // The first gap is the end of the log. Later segments have a gap between them only if their checksums do not
-        // match.
-        if !joins || self.behind.gaps.is_empty() {
-            self.add_gap(to, joins.then_some(0), None, read);
+        // The first gap is the end of the log. Later segments have a gap between them only if their
+        // checksums do not match.
+        if !is_chained || self.behind.gaps.is_empty() {
+            self.add_gap(to, is_chained.then_some(0), None, scan);
         }
-        let records = read.records;
-        self.add(read.clone(), Stretch { segment: number, recovered: None, offset: 0, records });
-        self.from = At { segment: name, offset: read.end.offset() };
-        self.crc = read.last_crc;
+        let records = scan.records;
+        self.add(
+            scan.clone(),
+            Stretch { segment: segment_index, recovered: None, offset: 0, records },
+        );
+        self.from = At { segment: name, offset: scan.end.offset() };
+        self.crc = scan.last_crc;
         true
     }
 
-    /// Adds the records after `offset` in a segment. `next_segment_crc` is the running checksum at the start of the
-    /// next segment.
+    /// Adds all intact records after `offset`, where sequential reading of a segment stopped. Each
+    /// round of the loop crosses one gap, and adds the stretch after it. `next_segment_crc` is the
+    /// running checksum at the start of the next segment.
     fn add_rest(
         &mut self,
         segment: &Segment<'a>,
-        number: u32,
+        segment_index: u32,
         (offset, unreadable): (u64, bool),
         next_segment_crc: Option<u32>,
     ) {
-        let Ok(mut at) = usize::try_from(offset) else { return };
-        let place = |at: usize| At { segment: segment.name, offset: at as u64 };
+        let Ok(mut cursor) = usize::try_from(offset) else { return };
+        let position = |cursor: usize| At { segment: segment.name, offset: cursor as u64 };
         // A wrong padding count leads to a position next to the real start of the next frame.
-        let mut stopped = match unreadable {
-            true => Stopped::Unreadable,
-            false if at.is_multiple_of(8) => Stopped::Wrong,
-            false => Stopped::Beside,
+        let mut reason = match unreadable {
+            true => StopReason::Unreadable,
+            false if cursor.is_multiple_of(WORD) => StopReason::BadRecord,
+            false => StopReason::Misaligned,
         };
-        at = at / 8 * 8;
-        let mut search = Search::new(segment.bytes, at);
+        cursor = cursor / WORD * WORD;
+        let mut search = Search::new(segment.bytes, cursor);
+
         loop {
-            let mut read = Read::default();
-            let mut gap = Piece { to: at, lost: None };
-            let mut stretch = Stretch { segment: number, recovered: None, offset: 0, records: 0 };
-            let recovered = match stopped {
-                Stopped::Wrong => search.recover(at, self.crc, next_segment_crc),
-                Stopped::Unreadable | Stopped::Beside | Stopped::Foreign => None,
+            let mut scan = Scan::default();
+            let mut gap = GapEnd { to: cursor, lost: None };
+            let mut stretch =
+                Stretch { segment: segment_index, recovered: None, offset: 0, records: 0 };
+
+            // Recover the damaged record if possible, and otherwise search for the next intact one.
+            let recovered = match reason {
+                StopReason::BadRecord => search.recover(cursor, self.crc, next_segment_crc),
+                StopReason::Unreadable | StopReason::Misaligned | StopReason::Foreign => None,
             };
             let first = if let Some(found) = recovered
-                && read.add(&found.record(), number).is_ok()
+                && scan.add(&found.record(), segment_index).is_ok()
             {
                 self.crc = found.crc;
-                gap = Piece { to: found.next, lost: Some(0) };
+                gap = GapEnd { to: found.next, lost: Some(0) };
                 stretch.recovered = Some(found.record());
-                search.chained(found.next, self.crc)
+                search.chained_at(found.next, self.crc)
             } else {
-                let (first, lost) = self.find_next(&mut search, at, stopped, next_segment_crc);
+                let (first, lost) = self.find_next(&mut search, cursor, reason, next_segment_crc);
                 gap.lost = lost;
                 first
             };
-            (at, stopped) = match first {
+
+            (cursor, reason) = match first {
                 Some(first) => {
                     gap.to = first.start;
-                    self.follow(&mut search, &mut read, first, number)
+                    self.read_chain(&mut search, &mut scan, first, segment_index)
                 }
-                None if stretch.recovered.is_some() => (gap.to, Stopped::Wrong),
+                None if stretch.recovered.is_some() => (gap.to, StopReason::BadRecord),
                 None => {
-                    self.behind.ends_damaged = is_damaged(segment.bytes, at as u64);
+                    self.behind.ends_damaged = is_damaged(segment.bytes, cursor as u64);
                     break;
                 }
             };
-            if self.is_foreign(&read) {
-                stopped = Stopped::Foreign;
+
+            if self.is_foreign(&scan) {
+                reason = StopReason::Foreign;
                 continue;
             }
-            if read.records == 0 {
+            if scan.records == 0 {
                 continue;
             }
-            self.add_gap(place(gap.to), gap.lost, stretch.recovered.map(|found| found.kind), &read);
+            self.add_gap(
+                position(gap.to),
+                gap.lost,
+                stretch.recovered.map(|found| found.kind),
+                &scan,
+            );
             stretch.offset = gap.to as u64;
-            stretch.records = read.records - u64::from(stretch.recovered.is_some());
-            self.add(read, stretch);
-            self.from = place(at);
+            stretch.records = scan.records - u64::from(stretch.recovered.is_some());
+            self.add(scan, stretch);
+            self.from = position(cursor);
         }
     }
 
-    /// Finds the next intact record from `at` on. Also returns how many entries are lost before it, if that is certain.
+    /// Finds the next intact record from `offset` on. Also returns how many entries are lost before
+    /// it, if that is certain.
     fn find_next(
         &self,
         search: &mut Search<'a>,
-        at: usize,
-        stopped: Stopped,
+        offset: usize,
+        reason: StopReason,
         next_segment_crc: Option<u32>,
-    ) -> (Option<Found<'a>>, Option<u64>) {
-        let chained = match stopped {
-            Stopped::Wrong => match search.behind_frame(at, self.crc, next_segment_crc) {
-                Some((found, only)) => {
-                    return (Some(found), only.filter(|kind| *kind != Kind::ENTRY).map(|_| 0));
+    ) -> (Option<FoundRecord<'a>>, Option<u64>) {
+        let chained = match reason {
+            StopReason::BadRecord => {
+                match search.after_damaged_frame(offset, self.crc, next_segment_crc) {
+                    Some((found, damaged_kind)) => {
+                        // If the only damaged record is not an entry, no entry is lost.
+                        return (
+                            Some(found),
+                            damaged_kind.filter(|kind| *kind != Kind::ENTRY).map(|_| 0),
+                        );
+                    }
+                    None => {
+                        return (
+                            search.find_confirmed(offset.saturating_add(WORD), next_segment_crc),
+                            None,
+                        );
+                    }
                 }
-                None => return (search.next(at.saturating_add(8), next_segment_crc), None),
-            },
-            Stopped::Foreign => None,
-            Stopped::Unreadable => search.chained(at, self.crc).map(|found| (found, None)),
-            Stopped::Beside => {
-                let next = search.chained(at, self.crc);
-                let next = next.or_else(|| search.chained(at.saturating_add(8), self.crc));
+            }
+            StopReason::Foreign => None,
+            StopReason::Unreadable => {
+                search.chained_at(offset, self.crc).map(|found| (found, None))
+            }
+            StopReason::Misaligned => {
+                let next = search.chained_at(offset, self.crc);
+                let next =
+                    next.or_else(|| search.chained_at(offset.saturating_add(WORD), self.crc));
                 next.map(|found| (found, Some(0)))
             }
         };
         match chained {
             Some((found, lost)) => (Some(found), lost),
-            None => (search.next(at, next_segment_crc), None),
+            None => (search.find_confirmed(offset, next_segment_crc), None),
         }
     }
 
-    /// Reads records from `record` on, as long as each one proves the next. Returns where and why this ends.
-    fn follow(
+    /// Adds `record` to `scan`, and then each following record that continues the running checksum.
+    /// Returns where and why this ends.
+    fn read_chain(
         &mut self,
         search: &mut Search<'a>,
-        read: &mut Read<'a>,
-        mut record: Found<'a>,
+        scan: &mut Scan<'a>,
+        mut record: FoundRecord<'a>,
         segment: u32,
-    ) -> (usize, Stopped) {
+    ) -> (usize, StopReason) {
         loop {
             self.crc = record.crc;
-            let own = record.record();
-            let kind = form::other_kind(&own).unwrap_or(own.kind);
-            if read.add(&Record { kind, ..own }, segment).is_err() {
-                return (record.next, Stopped::Unreadable);
+            let stated = record.record();
+            let kind = form::actual_kind(&stated).unwrap_or(stated.kind);
+            if scan.add(&Record { kind, ..stated }, segment).is_err() {
+                return (record.next, StopReason::Unreadable);
             }
-            match search.chained(record.next, record.crc) {
+            match search.chained_at(record.next, record.crc) {
                 Some(next) => record = next,
-                None => return (record.next, Stopped::Wrong),
+                None => return (record.next, StopReason::BadRecord),
             }
         }
     }
 
-    fn is_foreign(&self, read: &Read<'a>) -> bool {
-        let other = self.own.zip(read.metadata).is_some_and(|(own, found)| own != found);
-        other || read.conflict.is_some()
+    /// Whether `scan` contains the metadata of another member.
+    fn is_foreign(&self, scan: &Scan<'a>) -> bool {
+        let has_other_owner =
+            self.owner.zip(scan.metadata).is_some_and(|(owner, found)| owner != found);
+        has_other_owner || scan.conflict.is_some()
     }
 
-    fn add_gap(&mut self, to: At, lost: Option<u64>, recovered: Option<Kind>, read: &Read<'a>) {
-        let between = || {
-            let (first, (last, term)) = (read.entries.first()?.entry, self.last?);
+    /// Records the gap from the last intact record to `to`, where the records of `scan` begin. If
+    /// `lost` is unknown, it is derived from the entry indexes on both sides, if possible.
+    fn add_gap(&mut self, to: At, lost: Option<u64>, recovered: Option<Kind>, scan: &Scan<'a>) {
+        let lost_by_index = || {
+            let (first, (last, term)) = (scan.entries.first()?.entry, self.last?);
             let lost = first.index.checked_sub(last)?.checked_sub(1)?;
-            // A leader never writes two entries at one index, so the last entry was not replaced in the gap.
+            // A leader never writes two entries at one index, so the last entry was not replaced in
+            // the gap.
             (lost > 0 || first.term == term).then_some(lost)
         };
-        let lost = lost.or_else(between);
+        let lost = lost.or_else(lost_by_index);
         self.behind.gaps.push(Gap {
             from: self.from,
             to,
@@ -249,26 +290,28 @@ impl<'a> Collector<'a> {
         });
     }
 
-    fn add(&mut self, read: Read<'a>, stretch: Stretch<'a>) {
+    /// Appends the records of `scan`, which lie in `stretch`.
+    fn add(&mut self, scan: Scan<'a>, stretch: Stretch<'a>) {
         self.behind.stretches.push(stretch);
-        if self.own.is_none() {
-            self.own = read.metadata;
-            self.behind.metadata = read.metadata;
+        if self.owner.is_none() {
+            self.owner = scan.metadata;
+            self.behind.metadata = scan.metadata;
         }
-        let last = read.entries.last().map(|last| (last.entry.index, last.entry.term));
+        let last = scan.entries.last().map(|last| (last.entry.index, last.entry.term));
         self.last = last.or(self.last);
         self.behind.ends_damaged = false;
-        self.behind.records = self.behind.records.saturating_add(read.records);
-        let follows = self.behind.hard_state.is_some() && !read.entries.is_empty();
-        self.behind.has_later_write |= read.has_later_write || follows;
-        self.behind.entries.extend(read.entries);
-        self.behind.first_state = self.behind.first_state.or(read.first_state);
-        self.behind.hard_state = read.hard_state.or(self.behind.hard_state);
-        self.behind.snapshots.extend(read.snapshots);
+        self.behind.records = self.behind.records.saturating_add(scan.records);
+        let follows_hard_state = self.behind.hard_state.is_some() && !scan.entries.is_empty();
+        self.behind.has_later_write |= scan.has_later_write || follows_hard_state;
+        self.behind.entries.extend(scan.entries);
+        self.behind.first_state = self.behind.first_state.or(scan.first_state);
+        self.behind.hard_state = scan.hard_state.or(self.behind.hard_state);
+        self.behind.snapshots.extend(scan.snapshots);
     }
 }
 
-/// Whether the frame at `offset` is damaged, and not the end of the segment or an interrupted write.
+/// Whether the frame at `offset` is damaged, and not the end of the segment or an interrupted
+/// write.
 fn is_damaged(segment: &[u8], offset: u64) -> bool {
     match frame::read(segment, offset) {
         Frame::Whole { padded, .. } => !frame::is_torn(offset, padded),
@@ -278,19 +321,19 @@ fn is_damaged(segment: &[u8], offset: u64) -> bool {
 
 /// Why reading stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stopped {
+enum StopReason {
     /// There is no record here that continues the running checksum.
-    Wrong,
+    BadRecord,
     /// The checksum of the previous record is right, but its data cannot be decoded.
     Unreadable,
     /// This is not the start of a frame.
-    Beside,
+    Misaligned,
     /// The previous records belong to another member.
     Foreign,
 }
 
-/// The gap between two ranges of intact records.
-struct Piece {
+/// The offset at which a gap ends, and the number of entries lost in it, if that is known.
+struct GapEnd {
     to: usize,
     lost: Option<u64>,
 }

@@ -16,8 +16,8 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Starts a segment with its crc record. `crc` is the running checksum at the end of the previous segment, or 0 for
-    /// the first one.
+    /// Starts a segment with its crc record. `crc` is the running checksum at the end of the
+    /// previous segment, or 0 for the first one.
     pub fn new(crc: u32) -> Self {
         let mut encoder = Self { out: Vec::new(), crc };
         encoder.record(Kind::CRC, None);
@@ -44,12 +44,13 @@ impl Encoder {
         self.record(Kind::SNAPSHOT, Some(&snapshot.encode_to_vec()));
     }
 
-    /// Returns the bytes of the segment and the running checksum for the next one. The zeros that a server allocates at
-    /// the end are not included.
+    /// Returns the bytes of the segment and the running checksum for the next one. The zeros that a
+    /// server allocates at the end are not included.
     pub fn finish(self) -> (Vec<u8>, u32) {
         (self.out, self.crc)
     }
 
+    /// Extends the running checksum by `data`, and appends the record as a frame.
     fn record(&mut self, kind: Kind, data: Option<&[u8]>) {
         self.crc = crc32c::extend(self.crc, data.unwrap_or_default());
         let record = walpb::Record {

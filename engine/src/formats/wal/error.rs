@@ -37,8 +37,9 @@ pub enum Error {
         /// Why the data cannot be decoded.
         source: prost::DecodeError,
     },
-    /// The type of the record is wrong: its checksum is right, and its data has the form of another kind.
-    #[error("a record's type is {stated}, but its data is {}", article(*kind))]
+    /// The type of the record is wrong: its checksum is right, and its data has the form of another
+    /// kind.
+    #[error("a record's type is {stated}, but its data is {}", with_article(*kind))]
     WrongKind {
         /// Offset of the record's length word.
         offset: u64,
@@ -63,8 +64,8 @@ pub enum Error {
     },
 }
 
-/// The name of a kind in a sentence.
-fn article(kind: Kind) -> String {
+/// Returns the name of `kind` for use in a sentence.
+fn with_article(kind: Kind) -> String {
     match kind {
         Kind::ENTRY => "an entry".to_owned(),
         Kind::METADATA => "metadata".to_owned(),

@@ -1,4 +1,5 @@
-//! Frames: how records are delimited and padded in a segment, and how to recognise an interrupted write.
+//! Frames: how records are delimited and padded in a segment, and how to recognise an interrupted
+//! write.
 //!
 //! ```text
 //!  0        7 8               8+L          a multiple of 8
@@ -6,14 +7,16 @@
 //! │  length  │ record, L bytes │ 0..7 zeros  │
 //! └──────────┴─────────────────┴─────────────┘
 //! ```
-//! The length word is little-endian. Bits 0 to 55 are L. If L is not a multiple of 8, bit 63 is set and bits 56 to 58
-//! contain the number of padding bytes. A length word of zero means that nothing was written from here on.
+//! The length word is little-endian. Bits 0 to 55 are L. If L is not a multiple of 8, bit 63 is set
+//! and bits 56 to 58 contain the number of padding bytes. A length word of zero means that nothing
+//! was written from here on.
 
 use crate::base::raw::Raw;
 
 /// Length of a length word in bytes. The length of every frame is a multiple of this.
 pub const WORD_BYTES: u64 = 8;
-/// The unit in which disks write. After an interrupted write, at least one unit of this size is missing.
+/// The unit in which disks write. After an interrupted write, at least one unit of this size is
+/// missing.
 pub const SECTOR_BYTES: u64 = 512;
 
 const PADDED: u64 = 1 << 63;
@@ -54,6 +57,8 @@ pub fn read(segment: &[u8], offset: u64) -> Frame<'_> {
     complete_frame(raw, start, word).unwrap_or(Frame::Incomplete)
 }
 
+/// Returns the frame at `start` whose length word is `word`, or `None` if it extends past the end
+/// of the segment.
 fn complete_frame<'a>(raw: Raw<'a>, start: usize, word: u64) -> Option<Frame<'a>> {
     let pad = if word & PADDED != 0 { (word >> PAD_SHIFT) & PAD_MASK } else { 0 };
     let len = usize::try_from(length(word)).ok()?;
@@ -64,33 +69,34 @@ fn complete_frame<'a>(raw: Raw<'a>, start: usize, word: u64) -> Option<Frame<'a>
     Some(Frame::Whole { body: padded.get(..len)?, padded, next })
 }
 
-/// Whether a crash interrupted the write of this frame, so that one of its sectors contains only zeros. Sectors are
-/// counted from the start of the file.
+/// Returns whether a crash interrupted the write of this frame, so that one of its sectors contains
+/// only zeros. Sectors are counted from the start of the file.
 ///
 /// A frame that is within one sector counts as interrupted only if all of it is zeros.
 pub fn is_torn(offset: u64, padded: &[u8]) -> bool {
-    let in_sector = offset.wrapping_add(WORD_BYTES) % SECTOR_BYTES;
-    let first = usize::try_from(SECTOR_BYTES - in_sector).unwrap_or(usize::MAX);
-    let (head, rest) = padded.split_at(first.min(padded.len()));
-    let sector = usize::try_from(SECTOR_BYTES).unwrap_or(usize::MAX);
+    let offset_in_sector = offset.wrapping_add(WORD_BYTES) % SECTOR_BYTES;
+    let first_len = usize::try_from(SECTOR_BYTES - offset_in_sector).unwrap_or(usize::MAX);
+    let (head, rest) = padded.split_at(first_len.min(padded.len()));
+    let sector_len = usize::try_from(SECTOR_BYTES).unwrap_or(usize::MAX);
     std::iter::once(head)
-        .chain(rest.chunks(sector))
+        .chain(rest.chunks(sector_len))
         .any(|piece| !piece.is_empty() && piece.iter().all(|&byte| byte == 0))
 }
 
-/// Whether the rest of the sector at `offset` was never written. `rest` contains the bytes from `offset` on.
+/// Returns whether the rest of the sector at `offset` was never written. `rest` contains the bytes
+/// from `offset` on.
 pub fn is_unwritten(offset: u64, rest: &[u8]) -> bool {
     let to_end = SECTOR_BYTES - offset % SECTOR_BYTES;
     let sector = rest.get(..usize::try_from(to_end).unwrap_or(usize::MAX)).unwrap_or(rest);
     sector.iter().all(|&byte| byte == 0)
 }
 
-/// The length of the record without padding, in bytes, according to its length word.
+/// Returns the length of the record without padding, in bytes, according to its length word.
 pub fn length(word: u64) -> u64 {
     word & LEN_MASK
 }
 
-/// The length word for a record of `len` bytes.
+/// Returns the length word for a record of `len` bytes.
 pub fn word(len: usize) -> u64 {
     let len = len as u64;
     match len.wrapping_neg() % WORD_BYTES {

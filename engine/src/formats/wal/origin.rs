@@ -8,29 +8,32 @@ use crate::formats::pb::{
 };
 
 impl Log<'_> {
-    /// Whether the log has all entries since entry 1, and at least that one.
+    /// Returns whether the log has all entries since entry 1, and at least that one.
     pub fn begins_at_first(&self) -> bool {
-        // After a leader has sent a snapshot, the log continues from there, and the entries between are missing.
+        // After a leader has sent a snapshot, the log continues from there, and the entries between
+        // are missing.
         let mark = self.valid_snapshots().map(|mark| mark.index()).max().unwrap_or_default();
-        let reaches = |last: &LoggedEntry<'_>| last.entry.index >= mark;
-        self.entries_behind(0).is_ok_and(|entries| entries.last().is_some_and(reaches))
+        let reaches_mark = |last: &LoggedEntry<'_>| last.entry.index >= mark;
+        self.entries_behind(0).is_ok_and(|entries| entries.last().is_some_and(reaches_mark))
     }
 
-    /// Index of the last entry that a restore wrote. `None` if this log was not created by a restore, or if its
-    /// beginning is missing.
+    /// Returns the index of the last entry that a restore wrote, or `None` if this log was not
+    /// created by a restore, or if its beginning is missing.
     ///
-    /// A restore writes one entry per member, a hard state that votes for the lowest member id, and a snapshot mark at
-    /// the last of these entries. A member that starts for the first time writes the same entries, but its first hard
-    /// state has no vote. Source: etcdutl `v3_snapshot.go`, `saveWALAndSnap`; raft `bootstrap.go`.
+    /// A restore writes one entry per member, a hard state that votes for the lowest member id, and
+    /// a snapshot mark at the last of these entries. A member that starts for the first time writes
+    /// the same entries, but its first hard state has no vote. Source: etcdutl `v3_snapshot.go`,
+    /// `saveWALAndSnap`; raft `bootstrap.go`.
     pub fn restored(&self) -> Option<u64> {
         let state = self.first_state?;
         let last = state.commit();
         if state.vote() == 0 || state.term() != 1 || last == 0 {
             return None;
         }
-        let mark = self.snapshots.iter().any(|mark| (mark.index(), mark.term()) == (last, 1));
+
+        let has_mark = self.snapshots.iter().any(|mark| (mark.index(), mark.term()) == (last, 1));
         let count = usize::try_from(last).ok().filter(|count| *count <= self.entries.len())?;
-        let mut smallest = u64::MAX;
+        let mut lowest_id = u64::MAX;
         for (expected, logged) in (1..).zip(self.entries.iter().take(count)) {
             let in_place = (logged.entry.index, logged.entry.term) == (expected, 1);
             if !in_place || logged.entry.is_normal() {
@@ -39,29 +42,34 @@ impl Log<'_> {
             let Decoded::ConfChange(change) = Decoded::from_entry(&logged.entry) else {
                 return None;
             };
-            smallest = smallest.min(change.node_id());
+            lowest_id = lowest_id.min(change.node_id());
         }
-        (mark && state.vote() == smallest).then_some(last)
+
+        (has_mark && state.vote() == lowest_id).then_some(last)
     }
 
-    /// The position in [`Log::entries`] at which a forced start last overrode entries. The db keeps those that it had applied, so
-    /// the log before this position need not give that db. Source: etcd `bootstrap.go`, `CommitedEntries`.
+    /// Returns the position in [`Log::entries`] at which a start with `--force-new-cluster` last
+    /// overwrote entries. The db keeps those that it had applied, so replaying the log before this
+    /// position need not give that db. Source: etcd `bootstrap.go`, `CommitedEntries`.
     pub(crate) fn position_of_last_overwrite_by_force_new_cluster(
         &self,
         is_only_voter: bool,
     ) -> Option<usize> {
+        // A sole voter has no other leader that could overwrite its entries. Going backwards, it is
+        // only known to be alone until a membership change.
         let mut is_alone = is_only_voter;
         let pairs = self.entries.iter().zip(self.entries.iter().enumerate().skip(1));
-        for (before, (at, LoggedEntry { entry, .. })) in pairs.rev() {
+        for (before, (position, LoggedEntry { entry, .. })) in pairs.rev() {
             is_alone &= entry.is_normal();
             if entry.index <= before.entry.index && (is_alone || entry.is_forced_removal()) {
-                return Some(at);
+                return Some(position);
             }
         }
         None
     }
 
-    /// The highest index that this forced start overrode. A server skips the new entries up to there that its db seems to have.
+    /// Returns the highest index that the last start with `--force-new-cluster` overwrote. A server
+    /// skips the new entries up to there that its db seems to have.
     pub(crate) fn last_index_discarded_by_force_new_cluster(
         &self,
         is_only_voter: bool,
@@ -71,16 +79,16 @@ impl Log<'_> {
         Some(self.entries.get(before)?.entry.index)
     }
 
-    /// Number of requests after entry `restored` that delete keys or have conditions. Without the data from before, they
-    /// may change nothing.
+    /// Counts the requests after entry `restored` that delete keys or have conditions. Without the
+    /// data from before, they may change nothing.
     pub fn dependent_after(&self, restored: u64) -> u64 {
         let later = self.entries.iter().filter(|logged| logged.entry.index > restored);
-        let depends = |request: &InternalRaftRequest| {
+        let depends_on_old_data = |request: &InternalRaftRequest| {
             let mut txns = request.txn.iter().flat_map(TxnRequest::iter);
             txns.any(|(_, _, txn)| !txn.compare.is_empty())
                 || request.writes().any(|write| matches!(write, KeyWrite::Delete(_)))
         };
-        later.filter_map(LoggedEntry::request).filter(depends).count() as u64
+        later.filter_map(LoggedEntry::request).filter(depends_on_old_data).count() as u64
     }
 }
 

@@ -9,9 +9,9 @@ use crate::{
 /// etcd 3.4 refuses records of at least this length, including the length word and padding.
 const OVERSIZED_BYTES: u64 = (10 << 20) + frame::WORD_BYTES;
 
-/// The content of a segment.
+/// The result of reading adjacent records: those at the start of a segment, or those after a gap.
 #[derive(Clone, Debug)]
-pub(super) struct Read<'a> {
+pub(super) struct Scan<'a> {
     pub metadata: Option<Metadata>,
     pub hard_state: Option<HardState>,
     pub first_state: Option<HardState>,
@@ -25,20 +25,22 @@ pub(super) struct Read<'a> {
     pub records: u64,
     /// The running checksum in its crc record, or `None` if the segment does not start with one.
     pub first_crc: Option<u32>,
+    /// The running checksum at `resume_at`.
     pub last_crc: u32,
-    /// A second, different metadata record, which belongs to another member.
+    /// The offset and content of a second, different metadata record, which belongs to another
+    /// member.
     pub conflict: Option<(u64, Metadata)>,
     pub end: End,
     pub error: Option<Error>,
     /// Whether the record at the end has the right checksum but cannot be decoded.
     pub unreadable: bool,
     /// Offset at which more records could start: `end`, or the end of the undecodable record there.
-    pub rest: u64,
+    pub resume_at: u64,
     /// Offset and length of the first record that is too long for etcd 3.4.
     pub oversized: Option<(u64, u64)>,
 }
 
-impl Default for Read<'_> {
+impl Default for Scan<'_> {
     fn default() -> Self {
         Self {
             metadata: None,
@@ -55,55 +57,60 @@ impl Default for Read<'_> {
             end: End::Clean { offset: 0 },
             error: None,
             unreadable: false,
-            rest: 0,
+            resume_at: 0,
             oversized: None,
         }
     }
 }
 
-impl<'a> Read<'a> {
-    /// Reads a segment from its start. `segment` is its index in the log.
+impl<'a> Scan<'a> {
+    /// Reads a segment from its start up to its end or its first damaged record. `segment` is its
+    /// index in the log.
     pub fn of(bytes: &'a [u8], segment: u32, tail: Tail) -> Self {
         let mut records = Records::new(bytes, 0, tail);
-        let mut read = Read::default();
+        let mut scan = Scan::default();
         let mut crc = 0;
         while let Some(record) = records.next() {
             let added = record.and_then(|record| {
-                let padded = records.offset().saturating_sub(record.offset);
-                if padded >= OVERSIZED_BYTES && read.oversized.is_none() {
+                let frame_len = records.offset().saturating_sub(record.offset);
+                if frame_len >= OVERSIZED_BYTES && scan.oversized.is_none() {
                     let word = Raw::new(bytes).u64_le(usize::try_from(record.offset).unwrap_or(0));
                     let len = frame::length(word.unwrap_or_default());
-                    read.oversized = Some((record.offset, len));
+                    scan.oversized = Some((record.offset, len));
                 }
-                read.add(&record, segment).inspect_err(|error| {
-                    read.end = End::Damaged { offset: record.offset };
-                    // The checksum of a record without data proves nothing. If only its type is wrong, it can be
-                    // recovered.
+                scan.add(&record, segment).inspect_err(|error| {
+                    scan.end = End::Damaged { offset: record.offset };
+                    // The checksum of a record without data proves nothing. If only its type is
+                    // wrong, it can be recovered.
                     let recoverable = matches!(error, Error::WrongKind { .. });
-                    let with_data = record.data.is_some_and(|data| !data.is_empty());
-                    read.unreadable = with_data && !recoverable;
+                    let has_data = record.data.is_some_and(|data| !data.is_empty());
+                    scan.unreadable = has_data && !recoverable;
                 })
             });
             if let Err(error) = added {
-                read.error = Some(error);
+                scan.error = Some(error);
                 break;
             }
             crc = records.crc();
         }
-        read.last_crc = if read.unreadable { records.crc() } else { crc };
-        if !matches!((&read.error, read.end), (Some(_), End::Damaged { .. })) {
-            read.end = records.end().unwrap_or(read.end);
+
+        scan.last_crc = if scan.unreadable { records.crc() } else { crc };
+        if !matches!((&scan.error, scan.end), (Some(_), End::Damaged { .. })) {
+            scan.end = records.end().unwrap_or(scan.end);
         }
-        read.rest = if read.unreadable { records.offset() } else { read.end.offset() };
-        read
+        scan.resume_at = if scan.unreadable { records.offset() } else { scan.end.offset() };
+        scan
     }
 
-    /// Adds the content of a record.
+    /// Decodes `record` and adds its content. Fails if the data cannot be decoded, or is of another
+    /// kind than the record states.
     pub fn add(&mut self, record: &Record<'a>, segment: u32) -> Result<(), Error> {
-        if let Some(kind) = form::other_kind(record) {
+        if let Some(kind) = form::actual_kind(record) {
             let (offset, stated) = (record.offset, record.kind);
             return Err(Error::WrongKind { offset, stated, kind });
         }
+
+        // An entry borrows its data, which `Record::payload` would copy.
         if record.kind == Kind::ENTRY {
             let offset = record.offset;
             let entry = EntryRef::decode(record.data.unwrap_or_default())
@@ -113,10 +120,11 @@ impl<'a> Read<'a> {
             self.records += 1;
             return Ok(());
         }
+
         match record.payload()? {
             Payload::Crc if record.offset == 0 => self.first_crc = Some(record.crc),
             Payload::Metadata(metadata) => match self.metadata {
-                Some(own) if own != metadata && self.conflict.is_none() => {
+                Some(owner) if owner != metadata && self.conflict.is_none() => {
                     self.conflict = Some((record.offset, metadata));
                 }
                 Some(_) => {}

@@ -91,20 +91,21 @@ impl Record<'_> {
     }
 }
 
-/// How a segment ends. Offsets are from the start of the segment.
+/// Describes how a segment ends. Offsets are from the start of the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// After an intact record. Nothing was written after it.
+    /// The segment ends after an intact record. Nothing was written after it.
     Clean {
         /// Offset of the end of the last record.
         offset: u64,
     },
-    /// Inside a record whose write was interrupted by a crash. This member never acknowledged it.
+    /// The segment ends inside a record whose write was interrupted by a crash. This member never
+    /// acknowledged it.
     Torn {
         /// Start of the incomplete record. A repair truncates the segment here.
         offset: u64,
     },
-    /// At a damaged record. The last item of the iterator is the error.
+    /// The segment ends at a damaged record. The last item of the iterator is the error.
     Damaged {
         /// Start of the damaged record.
         offset: u64,
@@ -112,7 +113,7 @@ pub enum End {
 }
 
 impl End {
-    /// The offset at which reading ended.
+    /// Returns the offset at which reading ended.
     pub fn offset(self) -> u64 {
         match self {
             Self::Clean { offset } | Self::Torn { offset } | Self::Damaged { offset } => offset,
@@ -120,7 +121,7 @@ impl End {
     }
 }
 
-/// Whether more segments follow this one.
+/// Says whether more segments follow the one that is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
     /// The last segment: if a damaged record has a sector of zeros, a crash interrupted its write.
@@ -139,39 +140,41 @@ pub struct Records<'a> {
     end: Option<End>,
 }
 
-/// The records of the newest or only segment of a log.
+/// Iterates over the records of the newest or only segment of a log.
 pub fn records(segment: &[u8]) -> Records<'_> {
     Records::new(segment, 0, Tail::Newest)
 }
 
 impl<'a> Records<'a> {
-    /// The records of a segment file. `crc` is the running checksum at the end of the previous segment. If it is 0,
-    /// which means that it is unknown or that there is no previous segment, the checksum in the segment is accepted.
+    /// Starts to read the records of a segment file. `crc` is the running checksum at the end of
+    /// the previous segment. If it is 0, which means that it is unknown or that there is no
+    /// previous segment, the checksum in the segment is accepted.
     pub fn new(segment: &'a [u8], crc: u32, tail: Tail) -> Self {
         Self { segment, tail, offset: 0, crc, end: None }
     }
 
-    /// How the segment ended, or `None` if the iterator has not finished.
+    /// Returns how the segment ended, or `None` if the iterator has not finished.
     pub fn end(&self) -> Option<End> {
         self.end
     }
 
-    /// Offset of the end of the last record, including its padding.
+    /// Returns the offset of the end of the last record, including its padding.
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The running checksum after the last record.
+    /// Returns the running checksum after the last record.
     pub fn crc(&self) -> u32 {
         self.crc
     }
 
-    /// An encoder for the segment that follows this one.
+    /// Returns an encoder for the segment that follows this one.
     pub fn next_segment(&self) -> Encoder {
         Encoder::new(self.crc)
     }
 
-    fn read(&self, body: &'a [u8]) -> Result<Record<'a>, Error> {
+    /// Decodes the record in `body`, and verifies that it continues the running checksum.
+    fn decode_and_verify(&self, body: &'a [u8]) -> Result<Record<'a>, Error> {
         let offset = self.offset;
         let record =
             RecordRef::decode(body).map_err(|source| Error::Envelope { offset, source })?;
@@ -188,8 +191,9 @@ impl<'a> Records<'a> {
         Ok(Record { offset, kind, crc: record.crc, data: record.data })
     }
 
-    /// Whether etcd attributes this error to a crash. It never does so for crc records, which it compares later.
-    fn excused(&self, error: &Error, body: &[u8], padded: &[u8]) -> bool {
+    /// Whether etcd attributes this error to a crash. It never does so for crc records, which it
+    /// compares later.
+    fn is_torn_write(&self, error: &Error, body: &[u8], padded: &[u8]) -> bool {
         let is_crc = matches!(error, Error::Checksum { .. })
             && RecordRef::decode(body).is_ok_and(|record| Kind(record.r#type) == Kind::CRC);
         self.tail == Tail::Newest && !is_crc && frame::is_torn(self.offset, padded)
@@ -215,13 +219,14 @@ impl<'a> Iterator for Records<'a> {
                 return None;
             }
         };
-        match self.read(body) {
+
+        match self.decode_and_verify(body) {
             Ok(record) => {
                 self.offset = next;
                 self.crc = record.crc;
                 Some(Ok(record))
             }
-            Err(error) if self.excused(&error, body, padded) => {
+            Err(error) if self.is_torn_write(&error, body, padded) => {
                 self.end = Some(End::Torn { offset });
                 None
             }
@@ -233,7 +238,8 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// The owner of a segment, from its first metadata record. Returns `None` if the segment ends before one.
+/// Returns the owner of a segment, from its first metadata record. Returns `None` if the segment
+/// ends before one.
 ///
 /// # Errors
 /// If that record, or one before it, is damaged.

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// The allocated size of a segment file in bytes. After a write beyond this size, a new segment starts.
+/// The allocated size of a segment file in bytes. After a write beyond this size, a new segment
+/// starts.
 pub const SEGMENT_BYTES: u64 = 64_000_000;
 
 /// The name of a segment file. Names sort in the order of the log.
@@ -10,13 +11,14 @@ pub const SEGMENT_BYTES: u64 = 64_000_000;
 pub struct SegmentName {
     /// Sequence number of the segment, from 0 without gaps. Old segments are deleted.
     pub sequence: u64,
-    /// The last raft index before the segment plus one, or 0 for the first segment. After a change of leader, a segment
-    /// can contain lower indexes than its name says.
+    /// The last raft index before the segment plus one, or 0 for the first segment. After a change
+    /// of leader, a segment can contain lower indexes than its name says.
     pub index: u64,
 }
 
 impl SegmentName {
-    /// Parses a file name in the form that etcd uses. Returns `None` for anything else, such as `0.tmp` or `*.broken`.
+    /// Parses a file name in the form that etcd uses. Returns `None` for anything else, such as
+    /// `0.tmp` or `*.broken`.
     pub fn parse(file_name: &str) -> Option<Self> {
         let (sequence, index) = crate::base::ids::hex_pair(file_name.strip_suffix(".wal")?)?;
         Some(Self { sequence, index })

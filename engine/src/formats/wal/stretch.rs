@@ -6,7 +6,7 @@ use super::{
 };
 use crate::formats::pb::wire::RecordRef;
 
-/// Adjacent intact records in a segment.
+/// Locates a run of adjacent intact records in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stretch<'a> {
     /// Index of the segment in the log.
@@ -20,13 +20,14 @@ pub struct Stretch<'a> {
 }
 
 impl<'a> Stretch<'a> {
-    /// Reads the records again, from the same segments as the log.
+    /// Reads the records again, without verifying their checksums. `segments` must be those from
+    /// which the log was read.
     pub fn records(&self, segments: &[Segment<'a>]) -> impl Iterator<Item = Record<'a>> + use<'a> {
-        let bytes = usize::try_from(self.segment).ok().and_then(|at| segments.get(at));
-        let bytes = bytes.map_or(&[][..], |segment| segment.bytes);
-        let (mut offset, mut left) = (self.offset, self.records);
+        let segment = usize::try_from(self.segment).ok().and_then(|index| segments.get(index));
+        let bytes = segment.map_or(&[][..], |segment| segment.bytes);
+        let (mut offset, mut remaining) = (self.offset, self.records);
         let framed = std::iter::from_fn(move || {
-            left = left.checked_sub(1)?;
+            remaining = remaining.checked_sub(1)?;
             let Frame::Whole { body, next, .. } = frame::read(bytes, offset) else { return None };
             let record = RecordRef::decode(body).ok()?;
             let (kind, crc, data) = (Kind(record.r#type), record.crc, record.data);

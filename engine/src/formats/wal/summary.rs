@@ -3,8 +3,8 @@
 use super::{Log, LoggedEntry};
 use crate::formats::pb::entry::Decoded;
 
-/// The number of entries of each kind in a log. If an index occurs several times, only the last entry counts. Entries
-/// after damage count too.
+/// The number of entries of each kind in a log. If an index occurs several times, only the last
+/// entry counts. Entries after damage count too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The lowest index.
@@ -13,7 +13,8 @@ pub struct Summary {
     pub last_index: Option<u64>,
     /// The total number of entries.
     pub entries: u64,
-    /// Requests of the v2 API. Servers up to 3.5 also use them to publish their own attributes and the cluster version.
+    /// Requests of the v2 API. Servers up to 3.5 also use them to publish their own attributes and
+    /// the cluster version.
     pub v2_requests: u64,
     /// v2 requests that change users' keys.
     pub v2_writes: u64,
@@ -38,9 +39,9 @@ impl Summary {
             Decoded::Request(_) => self.v3_requests += 1,
             Decoded::V2(request) => {
                 self.v2_requests += 1;
-                let changes = matches!(request.method.as_slice(), b"PUT" | b"POST" | b"DELETE");
+                let is_write = matches!(request.method.as_slice(), b"PUT" | b"POST" | b"DELETE");
                 // etcd 2.x and 3.x store users' keys below /1 and their own data below /0.
-                if changes && request.path.starts_with(b"/1") {
+                if is_write && request.path.starts_with(b"/1") {
                     self.v2_writes += 1;
                 }
             }
@@ -49,14 +50,15 @@ impl Summary {
         }
     }
 
-    /// Whether the log was written by etcd 2.x, or by a later release that was only used through the v2 API.
+    /// Returns whether the log was written by etcd 2.x, or by a later release that was only used
+    /// through the v2 API.
     pub fn is_v2(&self) -> bool {
         self.v2_requests > 0 && self.v3_requests == 0
     }
 }
 
 impl std::fmt::Display for Summary {
-    /// For example "entries 1 to 40, v2 requests".
+    /// Prints, for example, "entries 1 to 40, v2 requests".
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.first_index.zip(self.last_index) {
             None => f.write_str("no entries")?,
@@ -74,7 +76,7 @@ impl std::fmt::Display for Summary {
 }
 
 impl Log<'_> {
-    /// Counts the entries by kind. Decodes all of them.
+    /// Counts the entries by kind, which requires decoding all of them.
     pub fn summary(&self) -> Summary {
         let mut summary = Summary::default();
         self.effective().iter().for_each(|logged| summary.add(logged));

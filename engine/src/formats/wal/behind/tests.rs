@@ -85,7 +85,7 @@ fn made(segments: &[Vec<u8>]) -> Vec<Made> {
             let record = record.unwrap();
             let start = record.offset as usize;
             let search = Search::new(bytes, 0);
-            let found = search.at(start).expect("servers write this form");
+            let found = search.record_at(start).expect("servers write this form");
             let padding = start + 8 + (word(bytes, start) & 0xffff_ffff) as usize;
             let data = padding - record.data.map_or(0, <[u8]>::len);
             let index = match record.payload().unwrap() {
