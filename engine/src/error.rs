@@ -23,7 +23,7 @@ use crate::{
     serve,
 };
 
-/// The kinds of errors that a caller needs to distinguish.
+/// Sorts errors into the kinds that a caller needs to distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -33,11 +33,13 @@ pub enum ErrorKind {
     NotEtcd,
     /// The caller stopped the job.
     Interrupted,
-    /// Anything else: an invalid option, a missing file, an error of the operating system.
+    /// The job cannot run for any other reason, such as an invalid option, a missing file, or an
+    /// error of the operating system.
     Cannot,
 }
 
-/// What the user can do next. Each front end expresses it in its own words, with its own options.
+/// Suggests what the user can do next. Each front end expresses the suggestion in its own words,
+/// with its own options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Hint {
@@ -53,7 +55,8 @@ pub enum Hint {
     DbAlone,
     /// The db and the log have different histories: read either of them alone.
     DbOrLog,
-    /// A restore created the log, so it has only the later writes; the restored snapshot has the rest.
+    /// A restore created the log, so it has only the later writes; the restored snapshot has the
+    /// rest.
     LogAlone,
     /// Apply the log up to another raft index.
     OtherEnd,
@@ -88,7 +91,8 @@ pub enum Hint {
     },
     /// The data dir is in use: choose another one.
     OtherDataDir,
-    /// Say what becomes of keys attached to leases that no longer exist, in `restore::Contents::orphans`.
+    /// Say what becomes of keys attached to leases that no longer exist, in
+    /// `restore::Contents::orphans`.
     OrphanLeases,
     /// Give the identity that decrypts the file.
     Identity,
@@ -106,7 +110,8 @@ pub enum Hint {
     Plaintext,
     /// Let plaintext go to a temporary file. More memory does not help.
     AllowPlaintext,
-    /// Apply the pieces of a continuous archive up to this raft index, the last one before the damage.
+    /// Apply the pieces of a continuous archive up to this raft index, the last one before the
+    /// damage.
     PiecesTo(u64),
     /// List the moments of the continuous archive.
     Moments,
@@ -162,13 +167,15 @@ impl Hint {
     }
 }
 
-/// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
-/// the operating system; a program prints that text if its `main` returns the error.
+/// Explains why a job failed. Its text is a sentence for users. Its debug text also has the reasons
+/// behind it, such as the error of the operating system; a program prints that text if its `main`
+/// returns the error.
 pub struct Error(Box<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     path: Option<PathBuf>,
+    /// What the error prevented, or empty. It is printed before the cause.
     context: Cow<'static, str>,
     hint: Option<Hint>,
     /// The fault behind a cause that is only a message.
@@ -176,7 +183,7 @@ struct Inner {
     cause: Cause,
 }
 
-/// The error of the module that failed.
+/// Wraps the error of the module that failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names are those of the modules")]
@@ -273,6 +280,7 @@ impl Error {
         Self::new(Cause::Option(message.into()))
     }
 
+    /// Whether the request itself was refused, as with [`Error::refusal`].
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self.cause(), Cause::Option(_))
     }
@@ -284,14 +292,14 @@ impl Error {
         self
     }
 
-    /// Adds what the error prevented.
+    /// Adds what the error prevented. This text is printed between the path and the cause.
     #[must_use]
     pub fn with_message_prefix(mut self, context: impl Into<Cow<'static, str>>) -> Self {
         self.0.context = context.into();
         self
     }
 
-    /// Adds what the user can do next.
+    /// Adds a suggestion of what the user can do next.
     #[must_use]
     pub fn hint(mut self, hint: Hint) -> Self {
         self.0.hint = Some(hint);
@@ -310,8 +318,8 @@ impl Error {
         self.0.cause.kind()
     }
 
-    /// Returns whether a server changed, replaced or removed a file during the read. If so, the same job may succeed
-    /// now.
+    /// Returns whether a server changed, replaced or removed a file during the read. If so, the
+    /// same job may succeed now.
     pub fn is_due_to_changed_files(&self) -> bool {
         match &self.0.cause {
             Cause::Open(error)
@@ -337,9 +345,10 @@ impl Error {
         self.0.path.as_deref()
     }
 
-    /// Returns what the user can do next.
+    /// Returns what the user can do next: the hint that was added, or else one that follows from
+    /// the cause.
     pub fn next(&self) -> Option<Hint> {
-        let of_cause = match &self.0.cause {
+        let default_hint = match &self.0.cause {
             Cause::Archive(archive::Error::NoIdentity) => Some(Hint::Identity),
             Cause::Archive(
                 archive::Error::SeveralEntries { .. } | archive::Error::NoSuchEntry { .. },
@@ -356,7 +365,7 @@ impl Error {
             Cause::Archive(archive::Error::NoStores) => Some(Hint::Stores),
             _ => self.is_due_to_changed_files().then_some(Hint::StopServer),
         };
-        self.0.hint.or(of_cause)
+        self.0.hint.or(default_hint)
     }
 
     /// Returns whether the error has only a cause: no path, context or hint.
@@ -376,7 +385,7 @@ impl Error {
     }
 }
 
-/// The text for users, followed by all [sources](std::error::Error::source).
+/// Prints the text for users, followed by all [sources](std::error::Error::source).
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)?;
@@ -386,7 +395,7 @@ impl fmt::Debug for Error {
     }
 }
 
-/// The path, what the error prevented, and the cause.
+/// Prints the path, what the error prevented, and the cause.
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(path) = &self.0.path {
@@ -421,7 +430,8 @@ impl From<ReadError> for Cause {
 }
 
 impl Cause {
-    /// Skips an error whose source has the same message.
+    /// Returns the error to print. That is the cause itself, unless its source has the same
+    /// message, which would then appear twice.
     fn without_repetition(&self) -> &(dyn std::error::Error + 'static) {
         match self {
             Cause::Open(member::Error::Open {
@@ -435,24 +445,24 @@ impl Cause {
         match self {
             Cause::Interrupted(Interrupted) => ErrorKind::Interrupted,
             Cause::NotDatabase { .. } | Cause::NotLog(_) => ErrorKind::NotEtcd,
-            Cause::Archive(error) => of_archive(error),
-            Cause::Bolt(error) => of_bolt(error),
-            Cause::Schema(schema::Error::Bolt(error)) => of_bolt(error),
+            Cause::Archive(error) => kind_of_archive(error),
+            Cause::Bolt(error) => kind_of_bolt(error),
+            Cause::Schema(schema::Error::Bolt(error)) => kind_of_bolt(error),
             Cause::Schema(schema::Error::Record { .. }) => ErrorKind::Damage,
-            Cause::KeySpace(error) => of_key_space(error),
-            Cause::Open(error) => of_open(error),
+            Cause::KeySpace(error) => kind_of_key_space(error),
+            Cause::Open(error) => kind_of_open(error),
             Cause::NotReplayed(error) if error.damage => ErrorKind::Damage,
             Cause::Lacking(_) | Cause::V2Store(_) | Cause::Incomplete(_) => ErrorKind::Damage,
-            Cause::Api(error) => of_api(error),
-            Cause::Snapshot(error) => of_snapshot(error),
-            Cause::Restore(error) => of_restore(error),
-            Cause::Rewrite(error) => of_rewrite(error),
-            Cause::Redact(error) => of_redact(error),
+            Cause::Api(error) => kind_of_api(error),
+            Cause::Snapshot(error) => kind_of_snapshot(error),
+            Cause::Restore(error) => kind_of_restore(error),
+            Cause::Rewrite(error) => kind_of_rewrite(error),
+            Cause::Redact(error) => kind_of_redact(error),
             Cause::Salvage(salvage::Error::Interrupted(_)) => ErrorKind::Interrupted,
-            Cause::Mend(error) => of_mend(error),
-            Cause::Against(diagnose::AgainstError::Open(error)) => of_open(error),
-            Cause::Against(diagnose::AgainstError::KeySpace(error)) => of_key_space(error),
-            Cause::Target(error) => of_target(error),
+            Cause::Mend(error) => kind_of_repair(error),
+            Cause::Against(diagnose::AgainstError::Open(error)) => kind_of_open(error),
+            Cause::Against(diagnose::AgainstError::KeySpace(error)) => kind_of_key_space(error),
+            Cause::Target(error) => kind_of_target(error),
             Cause::Locate(_)
             | Cause::Source(_)
             | Cause::NotReplayed(_)
@@ -467,7 +477,7 @@ impl Cause {
     }
 }
 
-fn of_archive(error: &archive::Error) -> ErrorKind {
+fn kind_of_archive(error: &archive::Error) -> ErrorKind {
     match error {
         archive::Error::Interrupted(_) => ErrorKind::Interrupted,
         archive::Error::NoBackup(_) | archive::Error::UnknownStream(_) => ErrorKind::NotEtcd,
@@ -476,7 +486,7 @@ fn of_archive(error: &archive::Error) -> ErrorKind {
     }
 }
 
-fn of_bolt(error: &bolt::Error) -> ErrorKind {
+fn kind_of_bolt(error: &bolt::Error) -> ErrorKind {
     match error {
         bolt::Error::NotBolt { .. } | bolt::Error::TooSmall { .. } => ErrorKind::NotEtcd,
         error if error.is_damage() => ErrorKind::Damage,
@@ -484,91 +494,91 @@ fn of_bolt(error: &bolt::Error) -> ErrorKind {
     }
 }
 
-fn of_key_space(error: &mvcc::Error) -> ErrorKind {
+fn kind_of_key_space(error: &mvcc::Error) -> ErrorKind {
     match error {
         mvcc::Error::Interrupted(_) => ErrorKind::Interrupted,
-        mvcc::Error::Bolt(error) => of_bolt(error),
+        mvcc::Error::Bolt(error) => kind_of_bolt(error),
         error if error.is_damage() => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_open(error: &member::Error) -> ErrorKind {
+fn kind_of_open(error: &member::Error) -> ErrorKind {
     match error {
         member::Error::Interrupted(_) => ErrorKind::Interrupted,
         member::Error::NotEtcd { .. } => ErrorKind::NotEtcd,
-        member::Error::Archive { source, .. } => of_archive(source),
+        member::Error::Archive { source, .. } => kind_of_archive(source),
         member::Error::Digest { .. }
         | member::Error::Deltas { .. }
         | member::Error::Unusable { .. } => ErrorKind::Damage,
-        member::Error::Bolt(error) => of_bolt(error),
+        member::Error::Bolt(error) => kind_of_bolt(error),
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_api(error: &serve::Error) -> ErrorKind {
+fn kind_of_api(error: &serve::Error) -> ErrorKind {
     match error {
-        serve::Error::Moved(error) | serve::Error::Unpack(error) => of_open(error),
-        serve::Error::Damaged(error) => of_key_space(error),
-        serve::Error::Snapshot(error) => of_snapshot(error),
+        serve::Error::Moved(error) | serve::Error::Unpack(error) => kind_of_open(error),
+        serve::Error::Damaged(error) => kind_of_key_space(error),
+        serve::Error::Snapshot(error) => kind_of_snapshot(error),
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_rewrite(error: &rewrite::Error) -> ErrorKind {
+fn kind_of_rewrite(error: &rewrite::Error) -> ErrorKind {
     match error {
         rewrite::Error::Interrupted(_) => ErrorKind::Interrupted,
-        rewrite::Error::Bolt(error) => of_bolt(error),
-        rewrite::Error::KeySpace(error) => of_key_space(error),
+        rewrite::Error::Bolt(error) => kind_of_bolt(error),
+        rewrite::Error::KeySpace(error) => kind_of_key_space(error),
         error if error.is_damage() => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_target(error: &TargetError) -> ErrorKind {
+fn kind_of_target(error: &TargetError) -> ErrorKind {
     match error {
         TargetError::Interrupted(_) => ErrorKind::Interrupted,
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_snapshot(error: &snapshot::Error) -> ErrorKind {
+fn kind_of_snapshot(error: &snapshot::Error) -> ErrorKind {
     match error {
         snapshot::Error::Interrupted(_) => ErrorKind::Interrupted,
-        snapshot::Error::Bolt(error) => of_bolt(error),
-        snapshot::Error::KeySpace(error) => of_key_space(error),
-        snapshot::Error::Rewrite(error) => of_rewrite(error),
-        snapshot::Error::Target(error) => of_target(error),
+        snapshot::Error::Bolt(error) => kind_of_bolt(error),
+        snapshot::Error::KeySpace(error) => kind_of_key_space(error),
+        snapshot::Error::Rewrite(error) => kind_of_rewrite(error),
+        snapshot::Error::Target(error) => kind_of_target(error),
         snapshot::Error::Damaged { .. } => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_restore(error: &restore::Error) -> ErrorKind {
+fn kind_of_restore(error: &restore::Error) -> ErrorKind {
     match error {
         restore::Error::Interrupted(_) => ErrorKind::Interrupted,
-        restore::Error::Bolt(error) => of_bolt(error),
-        restore::Error::KeySpace(error) => of_key_space(error),
-        restore::Error::Rewrite(error) => of_rewrite(error),
-        restore::Error::Target(error) => of_target(error),
+        restore::Error::Bolt(error) => kind_of_bolt(error),
+        restore::Error::KeySpace(error) => kind_of_key_space(error),
+        restore::Error::Rewrite(error) => kind_of_rewrite(error),
+        restore::Error::Target(error) => kind_of_target(error),
         error if error.is_damage() => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_redact(error: &redact::Error) -> ErrorKind {
+fn kind_of_redact(error: &redact::Error) -> ErrorKind {
     match error {
         redact::Error::Interrupted(_) => ErrorKind::Interrupted,
-        redact::Error::Bolt(error) => of_bolt(error),
-        redact::Error::Target(error) => of_target(error),
+        redact::Error::Bolt(error) => kind_of_bolt(error),
+        redact::Error::Target(error) => kind_of_target(error),
         _ => ErrorKind::Cannot,
     }
 }
 
-fn of_mend(error: &repair::membership::Error) -> ErrorKind {
+fn kind_of_repair(error: &repair::membership::Error) -> ErrorKind {
     match error {
-        repair::membership::Error::Open(error) => of_open(error),
-        repair::membership::Error::Bolt(error) => of_bolt(error),
+        repair::membership::Error::Open(error) => kind_of_open(error),
+        repair::membership::Error::Bolt(error) => kind_of_bolt(error),
         repair::membership::Error::Unlisted { .. } => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }

@@ -15,12 +15,13 @@ use crate::{
 type AnyError = dyn std::error::Error + 'static;
 
 impl SystemFault {
-    /// Returns the problem of the machine that caused `error`, if any. The error may be one of the engine, an I/O error, or any
-    /// error that has one of these among its sources.
+    /// Returns the problem of the machine that caused `error`, if any. The error may be one of the
+    /// engine, an I/O error, or any error that has one of these among its sources.
     pub fn of(error: &AnyError) -> Option<Self> {
-        // An error around a refused map would be judged by the error number alone.
-        let mut of_sources = causes(error).filter_map(AnyError::downcast_ref::<source::Error>);
-        match of_sources.find(|cause| matches!(cause, source::Error::Map { .. })) {
+        // Look for a failed memory map first. An error that wraps it would be classified by the
+        // error number alone.
+        let mut source_errors = causes(error).filter_map(AnyError::downcast_ref::<source::Error>);
+        match source_errors.find(|cause| matches!(cause, source::Error::Map { .. })) {
             Some(refused_map) => refused_map.system_fault(),
             None => causes(error).find_map(own_fault),
         }
@@ -32,6 +33,8 @@ pub(super) fn causes(error: &AnyError) -> impl Iterator<Item = &AnyError> {
     successors(Some(error), |&error| wrapped_error(error).or_else(|| error.source()))
 }
 
+/// Returns the fault that `error` shows, if it is of a type that knows its fault. The caller walks
+/// the chain of causes.
 fn own_fault(error: &AnyError) -> Option<SystemFault> {
     if let Some(error) = error.downcast_ref::<Error>() {
         error.0.fault
@@ -46,10 +49,11 @@ fn own_fault(error: &AnyError) -> Option<SystemFault> {
     }
 }
 
-/// Returns the error inside `error` that `source` skips, as it does for `#[error(transparent)]` and for `io::Error`.
+/// Returns the error inside `error` that `source` skips, as it does for `#[error(transparent)]` and
+/// for `io::Error`.
 ///
-/// A variant belongs here if it can hide a type that [`own_fault`] examines. Those around an `IoError` or a `WriteError` do not,
-/// because their `source` is the failed system call.
+/// A variant belongs here if it can hide a type that [`own_fault`] examines. Those around an
+/// `IoError` or a `WriteError` do not, because their `source` is the failed system call.
 fn wrapped_error(error: &AnyError) -> Option<&AnyError> {
     macro_rules! unwrap_variants {
         ($type:ty: $($variant:ident),+) => {{

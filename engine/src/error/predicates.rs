@@ -6,7 +6,8 @@ use super::{Cause, Error, fault::causes};
 use crate::{base::os::SystemFault, keyspace::mvcc, serve};
 
 impl Error {
-    /// Whether a file, a directory or an object does not exist. An absent key is not an error.
+    /// Returns whether a file, a directory or an object does not exist. An absent key is not an
+    /// error.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -18,7 +19,7 @@ impl Error {
         io_errors.any(|error| error.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Whether the requested revision has been compacted.
+    /// Returns whether the requested revision has been compacted.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -31,7 +32,7 @@ impl Error {
             || matches!(self.cause(), Cause::Api(serve::Error::Compacted))
     }
 
-    /// Whether the requested revision is later than the last one of the input.
+    /// Returns whether the requested revision is later than the last one of the input.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -44,8 +45,8 @@ impl Error {
             || matches!(self.cause(), Cause::Api(serve::Error::Future))
     }
 
-    /// Whether the job could not load, map or decompress a file for lack of memory. The file may be
-    /// intact.
+    /// Returns whether the job could not load, map or decompress a file for lack of memory. The
+    /// file may be intact.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));

@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl Error {
-    /// Returns whether the message names `input`, or a file below it, as the file that could not be read.
+    /// Returns whether the message names `input`, or a file below it, as the file that could not be
+    /// read.
     pub fn names_input(&self, input: &Path) -> bool {
         let mut paths = self.path().into_iter().chain(path_in_cause(self.cause()));
         paths.any(|path| path.starts_with(input))
@@ -25,20 +26,22 @@ impl Error {
         } else if self.path().is_none()
             && self.0.context.is_empty()
             && path_in_cause(self.cause()) == Some(path)
-            && let Some(words) = words_after_path(self.cause())
+            && let Some(rest) = message_after_path(self.cause())
         {
-            parts.push(words.to_owned());
+            parts.push(rest.to_owned());
         } else {
             parts.push(self.to_string());
         }
+
         parts.extend(successors(self.source(), |&cause| cause.source()).map(ToString::to_string));
         parts.retain(|part| !part.is_empty());
         parts.join(": ")
     }
 }
 
-/// If the message of `cause` is a path and a colon with further words, returns these words. They are empty if its source has them.
-fn words_after_path(cause: &Cause) -> Option<&str> {
+/// If the message of `cause` starts with a path and a colon, returns the rest of the message. The
+/// rest is empty if the source of `cause` supplies that text.
+fn message_after_path(cause: &Cause) -> Option<&str> {
     match cause {
         Cause::Io(error)
         | Cause::Locate(datadir::Error::Io(error))
@@ -48,6 +51,7 @@ fn words_after_path(cause: &Cause) -> Option<&str> {
     }
 }
 
+/// Returns the file that the message of `cause` names, if any.
 fn path_in_cause(cause: &Cause) -> Option<&Path> {
     match cause {
         Cause::NotDatabase { path, .. } | Cause::Io(IoError { path, .. }) => Some(path),

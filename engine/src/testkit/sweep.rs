@@ -1,16 +1,17 @@
-//! Decides how many cases a sweep tries, and which slow tests run.
+//! Decides how many cases a sweep tries, and which slow tests run. A sweep is a test that repeats
+//! one check for many inputs, such as a flipped bit at each position of a file.
 
-/// How thorough a run of the tests is. Each level includes those before it.
+/// Says how thorough a run of the tests is. Each level includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TestLevel {
-    /// The README's command, which tries a small sample of each sweep.
+    /// The default level, which the README's command uses. It tries a small sample of each sweep.
     #[default]
     Sample,
-    /// `ETCDSNAP_TESTS=gate`
+    /// `ETCDSNAP_TESTS=gate` selects this level.
     Gate,
-    /// `ETCDSNAP_TESTS=release`
+    /// `ETCDSNAP_TESTS=release` selects this level.
     Release,
-    /// `ETCDSNAP_LONG=1`, which makes the sweeps exhaustive.
+    /// `ETCDSNAP_LONG=1` selects this level, which makes the sweeps exhaustive.
     Long,
 }
 
@@ -34,18 +35,18 @@ pub fn amount<T>(usual: T, long: T) -> T {
     if TestLevel::selected() == TestLevel::Long { long } else { usual }
 }
 
-/// Returns `sample` for the README's command, and otherwise `whole`.
+/// Returns `sample` at [`TestLevel::Sample`], and otherwise `whole`.
 pub fn sample_or<T>(sample: T, whole: T) -> T {
     if TestLevel::selected() == TestLevel::Sample { sample } else { whole }
 }
 
-/// Returns one of every `stride` cases for the README's command, and otherwise all of them.
+/// Returns one of every `stride` cases at [`TestLevel::Sample`], and otherwise all of them.
 pub fn sampled<T>(stride: usize, cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     cases.into_iter().step_by(sample_or(stride, 1))
 }
 
-/// Returns every position below `len` in a long run. Otherwise returns one from each `stride` of them, the same in
-/// every run.
+/// Returns every position below `len` in a long run. Otherwise it returns one random position out
+/// of every `stride`, with a fixed seed.
 pub fn positions(len: usize, stride: usize) -> impl Iterator<Item = usize> {
     let (stride, mut rng) = (amount(stride, 1), fastrand::Rng::with_seed(1));
     (0..len).step_by(stride).map(move |first| rng.usize(first..len.min(first + stride)))
