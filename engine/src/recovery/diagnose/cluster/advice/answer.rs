@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The answer for all paths.
+/// The diagnosis of all paths together, with the verdict, the findings and the next steps.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -24,13 +24,14 @@ pub struct Answer {
     /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several
     /// paths without a majority are never `healthy`.
     pub verdict: Verdict,
-    /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but
-    /// nothing excludes that.
+    /// Whether the verdict is `recoverable-with-loss` only because a loss cannot be ruled out. No
+    /// write is known to be lost.
     pub doubt: bool,
-    /// The commands that settle the doubts about the chosen state. Each stands alone.
+    /// The commands that resolve doubts about whether the chosen state has every write. They are
+    /// independent of each other.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settle: Vec<Step>,
-    /// Explains the verdict in a few words.
+    /// A short explanation of the verdict.
     pub summary: String,
     /// What the first of the steps does, in a few words.
     pub next_step: Option<String>,
@@ -39,18 +40,18 @@ pub struct Answer {
     pub is_next_step_one_command: bool,
     /// The best state that the paths give, or `None` if there is none to recover.
     pub recovery: Option<Recovery>,
-    /// A newer state that has holes. A recovery only writes it on request.
+    /// A newer state of which parts are missing. A recovery only writes it on request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub salvage: Option<Recovery>,
-    /// If there is none because the paths contradict each other: the states to choose from, and
-    /// what each would lose.
+    /// The states to choose from, and what each would lose, if there is no `recovery` because the
+    /// paths contradict each other.
     pub choices: Vec<Choice>,
     /// The path to recover from, or `None` if no choice would be right.
     pub recover_from: Option<String>,
     /// The path whose db replaces the lost db of the chosen path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub db_from: Option<String>,
-    /// Why this path was chosen.
+    /// The reason why `recover_from` was chosen.
     pub reason: Option<String>,
     /// Information about the voters, or `None` if they are unknown.
     pub quorum: Option<QuorumAnswer>,
@@ -59,8 +60,8 @@ pub struct Answer {
     pub findings: Vec<Finding>,
     /// The steps to take, in order.
     pub next: Vec<Step>,
-    /// The same way in fewer steps, with the front end's own commands wherever they do the job.
-    /// These act on the node that runs them.
+    /// A shorter version of `next`, with the calling program's own commands wherever they do the
+    /// job. These commands act on the node that runs them.
     pub next_short: Vec<Step>,
     /// A short procedure for data dirs whose nodes are unknown. A command only acts on an etcd
     /// whose settings the user fills in. A step has an empty command if an earlier step prints that
@@ -85,7 +86,7 @@ pub struct Answer {
     pub sound: bool,
 }
 
-/// Information about the voters.
+/// Describes the voters of the cluster, and whether those among the paths form a quorum.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -131,7 +132,7 @@ impl QuorumAnswer {
     }
 }
 
-/// The fields have the same meaning as in [`QuorumAnswer`].
+/// The numbers of voters for a message. The fields have the same meaning as in [`QuorumAnswer`].
 #[derive(Clone, Copy)]
 pub(super) struct VoterCounts {
     pub voters: usize,
@@ -140,6 +141,7 @@ pub(super) struct VoterCounts {
     pub needed: usize,
 }
 
+/// Returns a sentence that says how many voters are intact, and how many a quorum needs.
 pub(super) fn describe_voter_counts(counts: VoterCounts) -> String {
     let VoterCounts { voters, intact, damaged, needed } = counts;
     match (voters, intact) {
@@ -168,7 +170,7 @@ pub(super) fn describe_voter_counts(counts: VoterCounts) -> String {
     }
 }
 
-/// The answer for one path.
+/// The diagnosis of one path, which is a data dir or a snapshot file.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -194,7 +196,8 @@ pub struct MemberAnswer {
     /// read them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub kubernetes: bool,
-    /// If the caller named no release, and its own starts: those before and after it that do not.
+    /// The adjacent etcd releases that refuse to start on these files. They are only listed if the
+    /// caller named no release, and the member's own release starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_by: Vec<Refusal>,
     /// What etcd does on these files as they are. `None` for a snapshot, for a running member, and
@@ -206,7 +209,7 @@ pub struct MemberAnswer {
     pub rebuilt: Option<Rebuilt>,
     /// Its role in the cluster.
     pub role: MemberRole,
-    /// Whether its log counts for the majority.
+    /// Whether it counts toward a quorum, as a voter whose log is trusted.
     pub counts: bool,
     /// The newest revision.
     pub revision: Option<i64>,
@@ -236,7 +239,7 @@ pub struct MemberAnswer {
 }
 
 impl MemberAnswer {
-    /// The name of `verdict` in the JSON.
+    /// Returns the name of `verdict` in the JSON.
     pub fn verdict_name(&self) -> &'static str {
         self.verdict.map_or(UNREADABLE, Verdict::as_str)
     }
@@ -251,7 +254,7 @@ fn verdict_or_unreadable<S: Serializer>(
     serializer.serialize_str(verdict.map_or(UNREADABLE, Verdict::as_str))
 }
 
-/// What a path is to the cluster, according to the most up-to-date log.
+/// The role of a path's member in the cluster, according to the most up-to-date log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberRole {
@@ -268,7 +271,7 @@ pub enum MemberRole {
 }
 
 impl MemberRole {
-    /// A stable name for scripts.
+    /// Returns a stable name for scripts.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Voter => "voter",
@@ -286,7 +289,7 @@ impl Serialize for MemberRole {
     }
 }
 
-/// Differences between two paths.
+/// Describes the keys in which two paths differ.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -305,7 +308,7 @@ pub struct DifferenceAnswer {
     pub keys: Vec<KeyName>,
 }
 
-/// Data that one path has and another one lacks.
+/// Describes data that one path has and another one lacks.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]

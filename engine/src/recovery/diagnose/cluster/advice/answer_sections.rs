@@ -3,8 +3,8 @@
 use super::{
     answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, MemberRole, QuorumAnswer},
     context::{ComparedInput, Gathered, member_ids},
-    difference_findings::{is_reported_as_divergence, were_discarded_by_later_leader},
-    input_findings::revisions_behind_recovery_source,
+    difference_findings::{is_reported_as_divergence, were_overruled},
+    input_findings::revisions_behind_source,
 };
 use crate::{
     keyspace::mvcc::KeyName,
@@ -25,15 +25,16 @@ use crate::{
     },
 };
 
-pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumAnswer {
+/// Converts `quorum` into the section of the answer about the voters.
+pub(super) fn quorum_answer(context: &Gathered<'_>, quorum: &Quorum) -> QuorumAnswer {
     let voters = || member_ids(&quorum.conf.voters);
     let Quorum {
         here: voters_among_inputs,
         intact: voters_with_all_data,
         majority: can_elect_leader,
         complete: has_every_acknowledged_write,
-        agreed: last_index_where_all_wals_agree,
-        held: last_index_stored_by_majority,
+        agreed: last_agreed_index,
+        held: last_majority_index,
         ..
     } = quorum;
 
@@ -41,7 +42,7 @@ pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumA
         voters: quorum.conf.voters.len(),
         here: voters_among_inputs.len(),
         intact: voters_with_all_data.len(),
-        damaged: gathered.count_members_with_damaged_files(voters_with_all_data),
+        damaged: context.count_damaged_members(voters_with_all_data),
         needed: quorum.conf.majority(),
         majority: *can_elect_leader,
         complete: *has_every_acknowledged_write,
@@ -51,41 +52,41 @@ pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumA
             .map(|id| id.to_string())
             .collect(),
         learner_ids: quorum.conf.learners.iter().map(|id| format!("{id:x}")).collect(),
-        agreed_index: *last_index_where_all_wals_agree,
-        majority_index: *last_index_stored_by_majority,
+        agreed_index: *last_agreed_index,
+        majority_index: *last_majority_index,
         pending_change: quorum.pending.as_ref().map(|(index, _)| *index),
     }
 }
 
 /// Returns one row for each input, snapshot files included.
 pub(super) fn member_rows(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<MemberAnswer> {
-    let suspected_of_wrong_data =
-        checked.divergence.as_ref().map(DataDivergence::suspect_inputs).unwrap_or_default();
+    let suspect_inputs =
+        decision.divergence.as_ref().map(DataDivergence::suspect_inputs).unwrap_or_default();
     let mut rows = Vec::new();
-    for input in gathered.inputs() {
-        let verdict = verdict_after_comparison(gathered, checked, input, &suspected_of_wrong_data);
-        rows.push(member_row_without_details(gathered, checked, input, verdict));
+    for input in context.inputs() {
+        let verdict = verdict_after_comparison(context, decision, input, &suspect_inputs);
+        rows.push(member_row(context, decision, input, verdict));
     }
     rows
 }
 
-/// The verdict can be worse than that on the input's own files, because the other inputs may show
-/// that the member has lost writes or must not be started. `None` if the input is unreadable.
+/// Returns the verdict on `input`, or `None` if it is unreadable. It can be worse than that on the
+/// input's own files, because the other inputs may show that the member has lost writes or must not
+/// be started.
 fn verdict_after_comparison(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
-    suspected_of_wrong_data: &[InputIndex],
+    suspect_inputs: &[InputIndex],
 ) -> Option<Verdict> {
     let verdict_on_own_files = input.facts.verdict()?;
 
-    let is_wal_replayed_on_other_db =
-        gathered.db_and_wal.is_some_and(|pair| pair.wal_input == input.index);
-    if is_wal_replayed_on_other_db {
-        let verdict_with_other_db = gathered.recovery_source().and_then(Facts::verdict);
+    let uses_other_db = context.db_and_wal.is_some_and(|pair| pair.wal_input == input.index);
+    if uses_other_db {
+        let verdict_with_other_db = context.recovery_source().and_then(Facts::verdict);
         return Some(verdict_with_other_db.unwrap_or(Verdict::Recoverable));
     }
     if input.is_outdated_copy() {
@@ -93,10 +94,10 @@ fn verdict_after_comparison(
         return Some(verdict_on_own_files.max(Verdict::RecoverableWithLoss));
     }
 
-    let is_on_other_timeline = checked.dirs_of_other_histories.contains(&input.index);
+    let is_on_other_timeline = decision.dirs_of_other_histories.contains(&input.index);
     let needs_repair_before_start = is_on_other_timeline
-        || suspected_of_wrong_data.contains(&input.index)
-        || checked.is_unsafe_to_start(input.index, input.facts);
+        || suspect_inputs.contains(&input.index)
+        || decision.is_unsafe_to_start(input.index, input.facts);
     Some(if needs_repair_before_start {
         verdict_on_own_files.max(Verdict::Recoverable)
     } else {
@@ -104,11 +105,11 @@ fn verdict_after_comparison(
     })
 }
 
-/// `version`, `kubernetes`, `refused_by` and `rebuilt` need the opened files, so they are filled in
-/// later.
-fn member_row_without_details(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+/// Returns the row for one input. `version`, `kubernetes`, `refused_by` and `rebuilt` need the
+/// opened files, so they are filled in later.
+fn member_row(
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
     verdict: Option<Verdict>,
 ) -> MemberAnswer {
@@ -116,10 +117,9 @@ fn member_row_without_details(
     let log = facts.log.as_ref();
     let last_wal_entry = log.filter(|log| !log.is_wal_missing).map(|log| log.last());
     let last_write_time = facts.state.as_ref().map(|state| state.written);
-    let etcd_releases_refusing_to_start = Vec::new();
 
     MemberAnswer {
-        path: gathered.path(index),
+        path: context.path(index),
         verdict,
         error: facts.open_error().map(str::to_owned),
         member_id: facts.member.map(|id| id.to_string()),
@@ -127,8 +127,8 @@ fn member_row_without_details(
         name: facts.name().map(str::to_owned),
         version: None,
         kubernetes: false,
-        refused_by: etcd_releases_refusing_to_start,
-        start: checked.start_predictions.for_input(index).cloned().flatten(),
+        refused_by: Vec::new(),
+        start: decision.start_predictions.for_input(index).cloned().flatten(),
         rebuilt: None,
         role: match standing.role {
             _ if facts.is_backup_file => MemberRole::Snapshot,
@@ -147,7 +147,7 @@ fn member_row_without_details(
         entries_uncommitted: facts.state.as_ref().map(|state| state.entries_uncommitted),
         revision_committed: facts.state.as_ref().and_then(|state| state.revision_committed),
         entries_behind: overlap.behind,
-        revisions_behind: revisions_behind_recovery_source(gathered, input),
+        revisions_behind: revisions_behind_source(context, input),
         running: facts.running,
         findings: facts.findings().to_vec(),
     }
@@ -156,18 +156,18 @@ fn member_row_without_details(
 /// Returns a row for each pair of inputs whose keys differ. If just one of the two is known to have
 /// the right data, that one is `compared_with`.
 pub(super) fn key_difference_rows(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<DifferenceAnswer> {
-    let divergence = checked.divergence.as_ref();
+    let divergence = decision.divergence.as_ref();
     let keyspace_comparison =
-        divergence.map_or(gathered.contents, |divergence| &divergence.inputs_grouped_by_data);
+        divergence.map_or(context.contents, |divergence| &divergence.inputs_grouped_by_data);
     let correct_inputs = match divergence {
         Some(divergence) => divergence.correct_inputs(),
         None => keyspace_comparison.inputs_with_correct_data().unwrap_or_default().to_vec(),
     };
-    let is_already_listed = |one, other| is_reported_as_divergence(checked, one, other);
-    let unlisted_snapshot_differences = gathered
+    let is_already_listed = |one, other| is_reported_as_divergence(decision, one, other);
+    let unlisted_snapshot_differences = context
         .backup_comparisons
         .iter()
         .filter_map(|snapshot| snapshot.differing.as_ref())
@@ -184,8 +184,8 @@ pub(super) fn key_difference_rows(
         let difference = &pair.difference;
         let last_compared_revision = difference.compared_to;
         rows.push(DifferenceAnswer {
-            path: gathered.path(deviating),
-            compared_with: gathered.path(reference),
+            path: context.path(deviating),
+            compared_with: context.path(reference),
             first_revision: difference.first_revision,
             compared_to: last_compared_revision,
             keys_differing: difference.count,
@@ -198,21 +198,21 @@ pub(super) fn key_difference_rows(
 /// Returns a row for each range of writes that one input has and another lacks: raft entries
 /// between data dirs, and revisions where a snapshot file is compared.
 pub(super) fn missing_write_rows(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
-    for (entries, writes) in gathered.missing_entries {
-        rows.push(missing_entries_row(gathered, entries, writes));
+    for (entries, writes) in context.missing_entries {
+        rows.push(missing_entries_row(context, entries, writes));
     }
 
-    for comparison in gathered.backup_comparisons {
+    for comparison in context.backup_comparisons {
         let snapshot = comparison.backup;
         let compared_input = comparison.reference;
         if let Some(only_in_snapshot) = &comparison.ahead {
             rows.push(missing_revisions_row(
-                gathered,
-                checked,
+                context,
+                decision,
                 compared_input,
                 snapshot,
                 only_in_snapshot,
@@ -220,8 +220,8 @@ pub(super) fn missing_write_rows(
         }
         if let Some(missing_from_snapshot) = &comparison.behind {
             rows.push(missing_revisions_row(
-                gathered,
-                checked,
+                context,
+                decision,
                 snapshot,
                 compared_input,
                 missing_from_snapshot,
@@ -231,23 +231,24 @@ pub(super) fn missing_write_rows(
     rows
 }
 
+/// Returns the row for raft `entries` that one input lacks, with the reason why it lacks them.
 fn missing_entries_row(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     entries: &Alone,
     written_keys: &Held,
 ) -> LackingAnswer {
     let Alone { holding_input, lacking_input, .. } = *entries;
-    let reason = if were_discarded_by_later_leader(gathered, entries) {
+    let reason = if were_overruled(context, entries) {
         "overruled"
-    } else if !gathered.is_single_timeline() {
+    } else if !context.is_single_timeline() {
         "another-history"
     } else {
         "not-recovered"
     };
 
     LackingAnswer {
-        path: gathered.path(lacking_input),
-        held_by: gathered.path(holding_input),
+        path: context.path(lacking_input),
+        held_by: context.path(holding_input),
         reason,
         entries: Some((entries.from, entries.to)),
         revisions: None,
@@ -256,15 +257,16 @@ fn missing_entries_row(
     }
 }
 
+/// Returns the row for the revisions that the input `newer` has and the input `older` lacks.
 fn missing_revisions_row(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     older: InputIndex,
     newer: InputIndex,
     written_keys: &Held,
 ) -> LackingAnswer {
     let revision_of =
-        |input: InputIndex| Some(gathered.facts.for_input(input)?.state.as_ref()?.revision);
+        |input: InputIndex| Some(context.facts.for_input(input)?.state.as_ref()?.revision);
     let missing_revisions = match (revision_of(older), revision_of(newer)) {
         (Some(older_revision), Some(newer_revision)) => {
             let first_missing_revision = older_revision.saturating_add(1);
@@ -272,11 +274,11 @@ fn missing_revisions_row(
         }
         _ => None,
     };
-    let has_diverged = is_reported_as_divergence(checked, newer, older);
+    let has_diverged = is_reported_as_divergence(decision, newer, older);
 
     LackingAnswer {
-        path: gathered.path(older),
-        held_by: gathered.path(newer),
+        path: context.path(older),
+        held_by: context.path(newer),
         reason: if has_diverged { "another-history" } else { "older" },
         entries: None,
         revisions: missing_revisions,

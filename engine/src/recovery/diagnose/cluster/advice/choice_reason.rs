@@ -20,11 +20,11 @@ use crate::{
 /// `None` if none was chosen, if a single data dir left no choice, or if the last raft entry of the
 /// chosen data dir is unknown.
 pub(super) fn reason_for_choice(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Option<String> {
-    let recovery_source = gathered.recovery_source()?;
-    if let Some(recovery) = &checked.recovery
+    let recovery_source = context.recovery_source()?;
+    if let Some(recovery) = &decision.recovery
         && recovery.is_joined()
     {
         let paths = Vec::from_iter(recovery.taken.iter().map(|source| source.path.clone()));
@@ -34,9 +34,9 @@ pub(super) fn reason_for_choice(
         ));
     }
 
-    let uses_db_of_other_input = gathered.db_and_wal.is_some();
-    if let Some(divergence) = &checked.divergence
-        && let Some(recovery_source_index) = gathered.source
+    let uses_db_of_other_input = context.db_and_wal.is_some();
+    if let Some(divergence) = &decision.divergence
+        && let Some(recovery_source_index) = context.source
         && !uses_db_of_other_input
         && is_in_agreeing_quorum(divergence, recovery_source_index)
     {
@@ -44,12 +44,12 @@ pub(super) fn reason_for_choice(
     }
 
     if recovery_source.is_backup_file {
-        return Some(reason_for_choosing_backup(gathered, checked));
+        return Some(reason_for_choosing_backup(context, decision));
     }
-    if gathered.facts.len() == 1 {
+    if context.facts.len() == 1 {
         return None;
     }
-    reason_for_choosing_data_dir(gathered, recovery_source)
+    reason_for_choosing_data_dir(context, recovery_source)
 }
 
 fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool {
@@ -57,20 +57,22 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
         && divergence.correct_inputs().contains(&input)
 }
 
+/// Explains why a backup file was chosen: it is ahead of a data dir, the newer data is worse, or no
+/// input is newer.
 fn reason_for_choosing_backup(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> String {
-    let comparison = gathered
+    let comparison = context
         .backup_comparisons
         .iter()
-        .find(|FileStanding { backup: backup_index, .. }| Some(*backup_index) == gathered.source);
+        .find(|comparison| Some(comparison.backup) == context.source);
     if let Some(FileStanding {
         reference: compared_dir_index, ahead: writes_only_in_backup, ..
     }) = comparison
         && let Some(Held { entries: revisions_ahead, .. }) = writes_only_in_backup
     {
-        let data_dir = gathered.path(*compared_dir_index);
+        let data_dir = context.path(*compared_dir_index);
         return format!(
             "it is on the same timeline as {data_dir} and is {} ahead",
             counted(*revisions_ahead, "revision", "revisions")
@@ -78,8 +80,8 @@ fn reason_for_choosing_backup(
     }
 
     let has_newer_input =
-        checked.recovery.as_ref().is_some_and(|it| it.highest_revision > it.revision);
-    if checked.newer_recovery_with_missing_data.is_some() {
+        decision.recovery.as_ref().is_some_and(|it| it.highest_revision > it.revision);
+    if decision.newer_recovery_with_missing_data.is_some() {
         "it is consistent, whereas the newer data is incomplete".to_owned()
     } else if has_newer_input {
         "it is intact, and no other consistent data loses fewer writes".to_owned()
@@ -88,18 +90,17 @@ fn reason_for_choosing_backup(
     }
 }
 
-fn reason_for_choosing_data_dir(
-    gathered: &Gathered<'_>,
-    recovery_source: &Facts,
-) -> Option<String> {
+/// Explains why a data dir was chosen, by the last raft entry that its WAL or its db provides.
+/// Returns `None` if that entry is unknown.
+fn reason_for_choosing_data_dir(context: &Gathered<'_>, recovery_source: &Facts) -> Option<String> {
     let last_recoverable_entry = recovery_source.last_recoverable_entry()?;
-    if let Some(wal_and_db) = gathered.db_and_wal {
+    if let Some(wal_and_db) = context.db_and_wal {
         return Some(format!(
             "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the \
              data of {}",
             last_recoverable_entry.index,
             last_recoverable_entry.term,
-            gathered.path(wal_and_db.db_input)
+            context.path(wal_and_db.db_input)
         ));
     }
 

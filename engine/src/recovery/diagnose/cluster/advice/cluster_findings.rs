@@ -21,25 +21,27 @@ use crate::{
     },
 };
 
+/// Reports that the inputs come from several clusters or timelines. If they come from one, reports
+/// problems with its cluster id, its members' data, its membership and its quorum.
 pub(super) fn findings_about_cluster(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    match gathered.survey.kinship() {
-        Kinship::Clusters(clusters) => findings.push(several_clusters_finding(gathered, clusters)),
+    match context.survey.kinship() {
+        Kinship::Clusters(clusters) => findings.push(several_clusters_finding(context, clusters)),
         Kinship::Histories { groups: timelines, partings: forks } => {
-            findings.extend(forks.iter().map(|fork| diverged_timelines_finding(gathered, fork)));
-            findings.extend(last_modified_timeline_note(gathered, timelines));
+            findings.extend(forks.iter().map(|fork| diverged_timelines_finding(context, fork)));
+            findings.extend(last_modified_timeline_note(context, timelines));
         }
         Kinship::One => {
-            findings.extend(cluster_id_mismatch_finding(gathered));
-            if let Some(divergence) = &checked.divergence {
-                findings.extend(findings_about_divergence(gathered, divergence));
+            findings.extend(cluster_id_mismatch_finding(context));
+            if let Some(divergence) = &decision.divergence {
+                findings.extend(findings_about_divergence(context, divergence));
             }
-            if let Some(quorum) = gathered.quorum() {
+            if let Some(quorum) = context.quorum() {
                 findings.extend(uncommitted_membership_finding(quorum));
-                findings.extend(missing_quorum_finding(gathered, checked, quorum));
+                findings.extend(missing_quorum_finding(context, decision, quorum));
             }
         }
     }
@@ -47,12 +49,12 @@ pub(super) fn findings_about_cluster(
 }
 
 fn several_clusters_finding(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     clusters: &[(ClusterId, Vec<InputIndex>)],
 ) -> Finding {
     let mut descriptions = Vec::new();
     for (id, members) in clusters {
-        descriptions.push(format!("cluster {id}: {}", gathered.path_list(members)));
+        descriptions.push(format!("cluster {id}: {}", context.path_list(members)));
     }
 
     let message = format!(
@@ -63,10 +65,11 @@ fn several_clusters_finding(
     Finding::damage(Code::SeveralClusters, Place::File, message)
 }
 
-fn diverged_timelines_finding(gathered: &Gathered<'_>, fork: &Parting) -> Finding {
-    let first_path = gathered.path(fork.one);
-    let second_path = gathered.path(fork.other);
-    let evidence = describe_evidence_of_fork(gathered, fork);
+/// Reports that the two inputs of `fork` have the same cluster id but different histories.
+fn diverged_timelines_finding(context: &Gathered<'_>, fork: &Parting) -> Finding {
+    let first_path = context.path(fork.one);
+    let second_path = context.path(fork.other);
+    let evidence = describe_fork(context, fork);
     let message = format!(
         "{first_path} and {second_path} have the same cluster id, but {evidence}. Their timelines \
          have diverged, for example after --force-new-cluster, a restore with the old token, or a \
@@ -75,11 +78,13 @@ fn diverged_timelines_finding(gathered: &Gathered<'_>, fork: &Parting) -> Findin
     Finding::damage(Code::TwoHistories, Place::File, message)
 }
 
-fn describe_evidence_of_fork(gathered: &Gathered<'_>, fork: &Parting) -> String {
+/// Returns the most precise evidence that two inputs are on different timelines: a raft index,
+/// differing keys, or a restore of only one of them.
+fn describe_fork(context: &Gathered<'_>, fork: &Parting) -> String {
     if let Some(raft_index) = fork.at {
         return format!("their committed entries differ from index {raft_index} onwards");
     }
-    if let Some(difference) = gathered.contents.difference_between(fork.one, fork.other) {
+    if let Some(difference) = context.contents.difference_between(fork.one, fork.other) {
         return format!(
             "up to revision {}, {}",
             difference.compared_to,
@@ -88,18 +93,20 @@ fn describe_evidence_of_fork(gathered: &Gathered<'_>, fork: &Parting) -> String 
     }
 
     let was_restored = |input: InputIndex| {
-        gathered.facts.for_input(input).and_then(|input| input.log.as_ref()?.restored).is_some()
+        context.facts.for_input(input).and_then(|input| input.log.as_ref()?.restored).is_some()
     };
     if was_restored(fork.one) == was_restored(fork.other) {
         return "their revisions, raft indexes or members contradict each other".to_owned();
     }
     let restored_input = if was_restored(fork.one) { fork.one } else { fork.other };
-    let restored_path = gathered.path(restored_input);
+    let restored_path = context.path(restored_input);
     format!("{restored_path} was restored, so the timelines diverge at the restored snapshot")
 }
 
+/// Returns a note that names the timeline whose files were modified last, or `None` if the file
+/// times do not tell the timelines apart.
 fn last_modified_timeline_note(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     timelines: &[Vec<InputIndex>],
 ) -> Option<Finding> {
     // A WAL that belongs to several timelines does not show which of them continued.
@@ -112,7 +119,7 @@ fn last_modified_timeline_note(
         .collect();
 
     let last_modified = |inputs: &[InputIndex]| {
-        inputs.iter().filter_map(|input| gathered.facts.for_input(*input)?.modified).max()
+        inputs.iter().filter_map(|input| context.facts.for_input(*input)?.modified).max()
     };
     let times: Vec<Option<u64>> =
         exclusive_inputs.iter().map(|inputs| last_modified(inputs)).collect();
@@ -126,11 +133,13 @@ fn last_modified_timeline_note(
     let message = format!(
         "the files of {} were modified most recently, but are not necessarily the correct files \
          to use",
-        gathered.path_list(newest_inputs)
+        context.path_list(newest_inputs)
     );
     Some(Finding::note(Code::WrittenLast, Place::File, message))
 }
 
+/// Warns if the last membership change may be uncommitted, or if etcd would start with the
+/// membership from before it and could not elect a leader.
 fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
     let possibly_uncommitted_change = &quorum.pending;
     let change_blocking_election = &quorum.outvoted;
@@ -156,11 +165,12 @@ fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
     Some(Finding::warning(Code::MembershipPending, Place::File, message))
 }
 
-/// This is only a note if a member is running or the inputs have every acknowledged write.
-/// Otherwise it is a warning, because the absent voters may have had later writes.
+/// Reports that the intact voters among the inputs cannot form a quorum. This is only a note if a
+/// member is running or the inputs have every acknowledged write. Otherwise it is a warning,
+/// because the absent voters may have had later writes.
 fn missing_quorum_finding(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> Option<Finding> {
     let voters = quorum.conf.voters.len();
@@ -175,7 +185,7 @@ fn missing_quorum_finding(
 
     // These voters never joined, because their nodes were set up with another cluster id. They
     // cannot have later writes.
-    let never_joined = voters_with_other_cluster_id(gathered).len();
+    let never_joined = voters_with_other_cluster_id(context).len();
     let absent_voters_never_joined =
         never_joined > 0 && voters_among_inputs + never_joined == voters;
     if absent_voters_never_joined {
@@ -185,15 +195,15 @@ fn missing_quorum_finding(
     let voter_counts = describe_voter_counts(VoterCounts {
         voters,
         intact: quorum.intact.len(),
-        damaged: gathered.count_members_with_damaged_files(&quorum.intact),
+        damaged: context.count_damaged_members(&quorum.intact),
         needed: quorum.conf.majority(),
     });
-    if gathered.has_running_member() {
+    if context.has_running_member() {
         let message = format!(
             "{voter_counts}. The other members are not among the inputs and may also be running"
         );
         Some(Finding::note(Code::NoMajority, Place::File, message))
-    } else if gathered.recovers_all_acknowledged_entries() && checked.is_recovery_complete() {
+    } else if context.recovers_all_acknowledged_entries() && decision.is_recovery_complete() {
         let message = format!(
             "{voter_counts}. Even so, the most up-to-date WAL contains every acknowledged write, \
              provided that {FILES_ARE_CURRENT}"

@@ -33,16 +33,16 @@ pub(super) fn peer_urls(input: &Facts, id: MemberId) -> Option<&[String]> {
 /// voter's own dir is an input. A dir that ever had a leader is ignored, because it may just be a
 /// copy from before a restore.
 pub(super) fn dir_with_other_cluster_id<'g>(
-    gathered: &Gathered<'g>,
+    context: &Gathered<'g>,
     id: MemberId,
 ) -> Option<&'g Facts> {
-    let recovery_source = gathered.recovery_source()?;
-    if gathered.has_input_of(id) || recovery_source.cluster.is_none() {
+    let recovery_source = context.recovery_source()?;
+    if context.has_input_of(id) || recovery_source.cluster.is_none() {
         return None;
     }
 
     let voter_urls = peer_urls(recovery_source, id)?;
-    gathered.facts.iter().find(|input| {
+    context.facts.iter().find(|input| {
         let input_urls =
             input.member.and_then(|member| peer_urls(input, member)).unwrap_or_default();
         let shares_peer_url = input_urls.iter().any(|url| voter_urls.contains(url));
@@ -53,28 +53,28 @@ pub(super) fn dir_with_other_cluster_id<'g>(
 /// Returns the voters that cannot be running, because their nodes were set up with another cluster
 /// id than the chosen member. The list is empty unless the chosen member's WAL shows that it never
 /// had a leader.
-pub(super) fn voters_with_other_cluster_id(gathered: &Gathered<'_>) -> Vec<MemberId> {
-    let cluster_never_formed = gathered.recovery_source().is_some_and(never_had_leader);
+pub(super) fn voters_with_other_cluster_id(context: &Gathered<'_>) -> Vec<MemberId> {
+    let cluster_never_formed = context.recovery_source().is_some_and(never_had_leader);
     if !cluster_never_formed {
         return Vec::new();
     }
-    member_ids(&gathered.membership().voters)
-        .filter(|id| dir_with_other_cluster_id(gathered, *id).is_some())
+    member_ids(&context.membership().voters)
+        .filter(|id| dir_with_other_cluster_id(context, *id).is_some())
         .collect()
 }
 
 /// Returns a finding that lists each input's cluster id if some voter's node was set up with
 /// another cluster id than the chosen member, and otherwise `None`.
-pub(super) fn cluster_id_mismatch_finding(gathered: &Gathered<'_>) -> Option<Finding> {
-    let has_mismatch = member_ids(&gathered.membership().voters)
-        .any(|id| dir_with_other_cluster_id(gathered, id).is_some());
+pub(super) fn cluster_id_mismatch_finding(context: &Gathered<'_>) -> Option<Finding> {
+    let has_mismatch = member_ids(&context.membership().voters)
+        .any(|id| dir_with_other_cluster_id(context, id).is_some());
     if !has_mismatch {
         return None;
     }
 
     let describe_cluster_id =
         |input: &Facts| Some(format!("{} has {}", input.path.display(), input.cluster?));
-    let descriptions: Vec<String> = gathered.facts.iter().filter_map(describe_cluster_id).collect();
+    let descriptions: Vec<String> = context.facts.iter().filter_map(describe_cluster_id).collect();
     let message = format!(
         "the cluster ids differ, which happens after restores with different tokens or member \
          lists: {}",

@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// All collected facts.
+/// The facts, the comparisons and the chosen state, from which all advice is derived.
 #[derive(Clone, Copy)]
 pub struct Gathered<'g> {
     /// The facts about each path.
@@ -44,7 +44,7 @@ pub struct Gathered<'g> {
     pub rebuilt_state: Option<&'g Facts>,
     /// The relation of snapshot files to the chosen state.
     pub backup_comparisons: &'g [FileStanding],
-    /// Writes a task of the front end as a command.
+    /// Renders a task as a command line of the calling program.
     pub command: &'g dyn Fn(&Task) -> String,
 }
 
@@ -53,12 +53,14 @@ pub struct Gathered<'g> {
 pub(super) struct ComparedInput<'g> {
     pub index: InputIndex,
     pub facts: &'g Facts,
+    /// The role of its member, and whether its WAL is trusted.
     pub standing: &'g Standing,
+    /// How its log relates to the chosen state, or else to the best member.
     pub overlap: &'g LogOverlap,
 }
 
 impl ComparedInput<'_> {
-    /// A WAL is distrusted if it is damaged or an outdated copy, for example.
+    /// Whether there is no reason to distrust the WAL, such as damage or being an outdated copy.
     pub fn has_trusted_wal(&self) -> bool {
         let reason_for_distrust = self.standing.discount;
         reason_for_distrust.is_none()
@@ -73,7 +75,8 @@ impl ComparedInput<'_> {
         self.standing.counts()
     }
 
-    pub fn has_entries_unknown_to_later_leader(&self) -> bool {
+    /// Whether its WAL has entries that the leader of a later term did not have.
+    pub fn has_diverged_entries(&self) -> bool {
         self.overlap.diverged.is_some()
     }
 
@@ -94,6 +97,7 @@ pub(super) fn has_recoverable_db(input: &Facts) -> bool {
     input.recoverable_state().is_some()
 }
 
+/// Whether the etcd release that is to start on `input` refuses its files.
 pub(super) fn needs_other_etcd_version(input: &Facts) -> bool {
     input.has(Code::RefusingRelease)
 }
@@ -102,6 +106,7 @@ pub(super) fn has_damage(findings: &[Finding]) -> bool {
     findings.iter().any(|finding| finding.severity == Severity::Damage)
 }
 
+/// Whether `input` has a finding with `code` whose severity is exactly that of a warning.
 pub(super) fn has_warning(input: &Facts, code: Code) -> bool {
     input
         .findings()
@@ -123,12 +128,14 @@ pub(super) fn files_to_move_before_start(data_dir: &Facts) -> &[PathBuf] {
     data_dir.files_to_move_before_start.as_deref().unwrap_or_default()
 }
 
-/// A snapshot file has no `applied` index, so that of the last raft entry in its db is used.
+/// Returns the index of the last raft entry that was applied to `state`. A snapshot file has no
+/// `applied` index, so the consistent index of its db is used.
 pub(super) fn applied_index(state: &StateFacts) -> u64 {
     state.applied.unwrap_or(state.consistent_index)
 }
 
 impl<'g> Gathered<'g> {
+    /// Returns all inputs in order, each with the result of comparing its WAL.
     pub(super) fn inputs(&self) -> impl Iterator<Item = ComparedInput<'g>> + use<'g> {
         let results = self.survey.standings().iter().zip(self.log_overlaps);
         self.facts.with_input_indexes().zip(results).map(|((index, facts), (standing, overlap))| {
@@ -172,7 +179,9 @@ impl<'g> Gathered<'g> {
         self.quorum().is_some_and(|quorum| quorum.conf.voters.len() == 1)
     }
 
-    pub(super) fn is_election_blocked_by_uncommitted_conf_change(&self) -> bool {
+    /// Whether the members would start with the membership from before an uncommitted change, and
+    /// could not elect a leader with it.
+    pub(super) fn is_election_blocked(&self) -> bool {
         self.quorum().is_some_and(|quorum| quorum.outvoted.is_some())
     }
 
@@ -244,6 +253,7 @@ impl<'g> Gathered<'g> {
         membership
     }
 
+    /// Returns the inputs that belong to one of `members` and have a trusted WAL.
     pub(super) fn trusted_dirs_of(&self, members: &[MemberId]) -> Vec<ComparedInput<'g>> {
         self.inputs()
             .filter(|input| input.has_trusted_wal() && input.belongs_to_one_of(members))
@@ -252,29 +262,31 @@ impl<'g> Gathered<'g> {
 
     /// Counts the `members` whose data dir has a trusted WAL but also a finding of damage, for
     /// example in its db.
-    pub(super) fn count_members_with_damaged_files(&self, members: &[MemberId]) -> usize {
+    pub(super) fn count_damaged_members(&self, members: &[MemberId]) -> usize {
         self.trusted_dirs_of(members).iter().filter(|dir| has_damage(dir.facts.findings())).count()
     }
 
+    /// Whether etcd starts on a trusted dir of `members` only after damaged files are moved away.
     pub(super) fn must_move_damaged_files(&self, members: &[MemberId]) -> bool {
         self.trusted_dirs_of(members)
             .iter()
             .any(|dir| !files_to_move_before_start(dir.facts).is_empty())
     }
 
-    /// The voters that no input belongs to, as far as the inputs show their member ids.
+    /// Returns the voters that no input belongs to, as far as the inputs show their member ids.
     pub(super) fn absent_voters(&self) -> Vec<MemberId> {
         let Some(quorum) = self.quorum() else { return Vec::new() };
         member_ids(&quorum.conf.voters).filter(|id| !self.has_input_of(*id)).collect()
     }
 
-    /// The empty data dirs that stand for absent voters. A wiped dir has lost its member id too.
+    /// Returns the empty data dirs without a member id, at most one for each absent voter. They are
+    /// assumed to belong to those voters, because wiping a dir also removes its member id.
     pub(super) fn wiped_dirs(&self) -> Vec<&Facts> {
         let wiped = self.facts.iter().filter(|dir| dir.is_wiped() && dir.member.is_none());
         wiped.take(self.absent_voters().len()).collect()
     }
 
-    /// The wiped data dir of the voter `id`, unless it may belong to another member.
+    /// Returns the wiped data dir of the voter `id`, unless that dir may belong to another member.
     pub(super) fn wiped_dir_of(&self, id: MemberId) -> Option<&Facts> {
         let has_learners = self.quorum().is_some_and(|quorum| !quorum.conf.learners.is_empty());
         let empty_dir_count = self.facts.iter().filter(|dir| dir.is_wiped()).count();
@@ -296,8 +308,9 @@ impl<'g> Gathered<'g> {
         self.facts.iter().any(|input| input.running)
     }
 
-    /// This requires complete WALs from enough voters to overlap every majority, and the chosen
-    /// data must reach the end of the newest trusted WAL.
+    /// Whether the chosen data has every raft entry that was acknowledged to a client. This
+    /// requires complete WALs from enough voters to overlap every majority, and the chosen data
+    /// must reach the end of the newest trusted WAL.
     pub(super) fn recovers_all_acknowledged_entries(&self) -> bool {
         let wals_overlap_every_majority = self.quorum().is_some_and(|quorum| quorum.complete);
         let last_recovered_entry = self.recovery_source().and_then(Facts::last_recoverable_entry);

@@ -19,12 +19,12 @@ use crate::{
 /// Returns a finding for each range of raft entries that one input has and another lacks, or that a
 /// WAL has and its own db lacks.
 pub(super) fn missing_entry_findings(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
-    // With a recovery, the check has found that these are no acknowledged writes that it lacks.
-    let was_checked_for_lost_writes = checked.recovery.is_some();
-    let are_differences_expected = !gathered.is_single_timeline();
+    // With a recovery, its check has found that it lacks no acknowledged write among these entries.
+    let was_checked_for_lost_writes = decision.recovery.is_some();
+    let are_differences_expected = !context.is_single_timeline();
     let severity = if are_differences_expected || was_checked_for_lost_writes {
         Severity::Note
     } else {
@@ -32,31 +32,31 @@ pub(super) fn missing_entry_findings(
     };
 
     let mut findings = Vec::new();
-    for (entries, writes) in gathered.missing_entries {
-        if !were_discarded_by_later_leader(gathered, entries) {
-            let message = describe_missing_entries(gathered, entries, writes);
+    for (entries, writes) in context.missing_entries {
+        if !were_overruled(context, entries) {
+            let message = describe_missing_entries(context, entries, writes);
             findings.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
         }
     }
     findings
 }
 
+/// Says which input has `entries`, which lacks them, and which keys they write. If both are the
+/// same input, the entries are in its WAL but not in its db.
 fn describe_missing_entries(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     entries: &Alone,
     written_keys: &Held,
 ) -> String {
     let Alone { holding_input, lacking_input, .. } = *entries;
     let is_same_input = holding_input == lacking_input;
-    let path = gathered.path(holding_input);
+    let path = context.path(holding_input);
     let holder = if is_same_input { format!("the WAL of {path}") } else { path };
-    let lacking = if is_same_input { "its db".to_owned() } else { gathered.path(lacking_input) };
+    let lacking = if is_same_input { "its db".to_owned() } else { context.path(lacking_input) };
 
     // Callers skip entries that were provably discarded, so for these the proof is lacking.
-    let may_have_been_discarded = gathered.is_single_timeline()
-        && gathered
-            .input_at(holding_input)
-            .is_some_and(|input| input.has_entries_unknown_to_later_leader());
+    let may_have_been_discarded = context.is_single_timeline()
+        && context.input_at(holding_input).is_some_and(|input| input.has_diverged_entries());
     let caveat = if may_have_been_discarded {
         ". The leader of a later term did not have these entries, and too few voters are among \
          the inputs to determine whether the entries were acknowledged to clients"
@@ -73,33 +73,34 @@ fn describe_missing_entries(
     )
 }
 
+/// Whether the leader of a later term discarded `entries`, so that they were never acknowledged.
 /// Terms show this only if all inputs have one cluster and one timeline.
-pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &Alone) -> bool {
+pub(super) fn were_overruled(context: &Gathered<'_>, entries: &Alone) -> bool {
     let discarded_range =
-        gathered.input_at(entries.holding_input).and_then(|input| input.overlap.overruled);
-    gathered.is_single_timeline() && discarded_range.is_some()
+        context.input_at(entries.holding_input).and_then(|input| input.overlap.overruled);
+    context.is_single_timeline() && discarded_range.is_some()
 }
 
 /// Reports how each snapshot file relates to the input that it was compared with, unless the
 /// findings about missing writes or diverged members cover it.
 pub(super) fn snapshot_findings(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
-    let was_checked_for_lost_writes = checked.recovery.is_some();
+    let was_checked_for_lost_writes = decision.recovery.is_some();
     let mut findings = Vec::new();
-    for snapshot in gathered.backup_comparisons {
-        let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    for snapshot in context.backup_comparisons {
+        let mut file_reports = decision.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let has_reported_loss = file_reports
             .any(|report| report.input_index == snapshot.backup && report.is_possible_loss());
         if has_reported_loss
-            || is_reported_as_divergence(checked, snapshot.backup, snapshot.reference)
+            || is_reported_as_divergence(decision, snapshot.backup, snapshot.reference)
         {
             continue;
         }
 
-        let path = gathered.path(snapshot.backup);
-        let reference_path = gathered.path(snapshot.reference);
+        let path = context.path(snapshot.backup);
+        let reference_path = context.path(snapshot.reference);
         match &snapshot.differing {
             Some(at_shared_revisions) => findings.push(differing_snapshot_finding(
                 &path,
@@ -109,17 +110,17 @@ pub(super) fn snapshot_findings(
             )),
             None if snapshot.may_be_unrelated && was_checked_for_lost_writes => {}
             None if snapshot.may_be_unrelated => {
-                findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
+                findings.push(unrelated_snapshot_finding(context, &path, &reference_path));
             }
-            None => {
-                findings.extend(newer_or_older_snapshot_findings(&path, &reference_path, snapshot))
-            }
+            None => findings.extend(snapshot_age_findings(&path, &reference_path, snapshot)),
         }
     }
     findings
 }
 
-fn newer_or_older_snapshot_findings(
+/// Returns a warning if the snapshot at `path` has revisions that `reference_path` lacks, and a
+/// note if it lacks some of that input's.
+fn snapshot_age_findings(
     path: &str,
     reference_path: &str,
     snapshot: &FileStanding,
@@ -152,6 +153,8 @@ fn newer_or_older_snapshot_findings(
     findings
 }
 
+/// Reports that a snapshot and the input that it was compared with differ at revisions that both
+/// have, either because one is damaged or because they have diverged.
 fn differing_snapshot_finding(
     path: &str,
     reference_path: &str,
@@ -175,18 +178,16 @@ fn differing_snapshot_finding(
     Finding::damage(Code::SnapshotDiffers, Place::File, message)
 }
 
-fn unrelated_snapshot_finding(
-    gathered: &Gathered<'_>,
-    path: &str,
-    reference_path: &str,
-) -> Finding {
+/// Reports that a snapshot cannot be related to the input that it was compared with. This counts as
+/// damage if no input was chosen for recovery.
+fn unrelated_snapshot_finding(context: &Gathered<'_>, path: &str, reference_path: &str) -> Finding {
     let message = format!(
         "{path} and {reference_path} are from different clusters, or the cluster was restored \
          after the older input was written. A compaction has removed the revisions needed to \
          determine what each input is missing"
     );
 
-    let blocks_recovery = !gathered.has_recovery_source();
+    let blocks_recovery = !context.has_recovery_source();
     let severity = if blocks_recovery { Severity::Damage } else { Severity::Warning };
     Finding::new(severity, Code::SnapshotUnrelated, Place::File, message)
 }
@@ -195,11 +196,11 @@ fn unrelated_snapshot_finding(
 /// the same raft entries. That gets a finding of its own, so callers need not report the difference
 /// again.
 pub(super) fn is_reported_as_divergence(
-    checked: &CheckedRecoveryDecision,
+    decision: &CheckedRecoveryDecision,
     first: InputIndex,
     second: InputIndex,
 ) -> bool {
-    checked.divergence.as_ref().is_some_and(|divergence| {
+    decision.divergence.as_ref().is_some_and(|divergence| {
         divergence.inputs_grouped_by_data.difference_between(first, second).is_some()
     })
 }

@@ -11,7 +11,7 @@ use crate::{
     recovery::diagnose::cluster::comparison::facts::Facts,
 };
 
-/// A distribution of Kubernetes that manages its etcd.
+/// A distribution of Kubernetes that runs etcd itself, which is k3s or RKE2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KubernetesDistribution {
     /// Its program, as a word for a shell.
@@ -26,13 +26,16 @@ const K3S: KubernetesDistribution =
     KubernetesDistribution { program: "k3s", unit: "k3s", data_dir: None };
 const RKE2: KubernetesDistribution =
     KubernetesDistribution { program: "rke2", unit: "rke2-server", data_dir: None };
-/// Both write the same files. A shell refuses these words until the user has set the variables.
+/// Stands for either distribution if the files, which are the same for both, do not show which. A
+/// shell refuses these words until the user has set the variables.
 const K3S_OR_RKE2: KubernetesDistribution = KubernetesDistribution {
     program: "\"${PROGRAM:?set it to k3s or rke2}\"",
     unit: "\"${UNIT:?set it to k3s or rke2-server}\"",
     data_dir: None,
 };
+/// How much of etcd's `config` file is read.
 const MAX_CONFIG_BYTES: u64 = 1 << 16;
+/// The directory with etcd's data, below the data dir of the distribution.
 const DB_SUBDIR: &str = "/server/db";
 
 impl KubernetesDistribution {
@@ -48,6 +51,8 @@ impl KubernetesDistribution {
             .or_else(|| inputs.iter().any(has_k3s_member_names).then_some(K3S_OR_RKE2))
     }
 
+    /// Recognizes k3s or RKE2 by the `config` and `name` files that they write into etcd's
+    /// `data_dir`.
     fn from_config_in_data_dir(data_dir: &Path) -> Option<Self> {
         let config_file = os::open_input(&data_dir.join("config")).ok()?;
         let has_k3s_name_file = data_dir.join("name").is_file();
@@ -60,6 +65,7 @@ impl KubernetesDistribution {
         Self::from_etcd_config(&config)
     }
 
+    /// Recognizes k3s or RKE2 by the real path of an input, provided that it names one of the two.
     fn from_input_path(path: &Path) -> Option<Self> {
         let distribution = Self::from_db_path(path.canonicalize().ok()?.to_str()?)?;
         // The path may be that of a copy.

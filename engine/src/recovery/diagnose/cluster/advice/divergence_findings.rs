@@ -19,13 +19,13 @@ use crate::{
 /// inputs if a quorum agrees against them. `general_summary` is the summary without the divergence,
 /// which is appended if the WAL settles the matter or an input was chosen anyway.
 pub(super) fn summarize_divergence(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     divergence: &DataDivergence,
     general_summary: &str,
 ) -> String {
     let wrong_inputs = divergence.wrong_inputs();
     let have = if wrong_inputs.len() == 1 { "has" } else { "have" };
-    let wrong_paths = gathered.path_list(&wrong_inputs);
+    let wrong_paths = context.path_list(&wrong_inputs);
 
     match divergence.evidence() {
         DivergenceEvidence::Quorum(agreeing_count) if divergence.involves_snapshot_files() => {
@@ -40,7 +40,7 @@ pub(super) fn summarize_divergence(
             divergence.voters.len()
         ),
         DivergenceEvidence::Wal => format!("the members have diverged, and {general_summary}"),
-        DivergenceEvidence::CorrectDataUnknown if gathered.has_recovery_source() => {
+        DivergenceEvidence::CorrectDataUnknown if context.has_recovery_source() => {
             format!("the members contain different data, and {general_summary}")
         }
         DivergenceEvidence::CorrectDataUnknown
@@ -60,12 +60,12 @@ pub(super) fn summarize_divergence(
 /// each differing pair if none is known to be right. Further findings say if the backups may be
 /// from different times, or if too few voters agree to decide.
 pub(super) fn findings_about_divergence(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     divergence: &DataDivergence,
 ) -> Vec<Finding> {
     let content_differs = |message| Finding::damage(Code::ContentDiffers, Place::File, message);
     let mut findings: Vec<Finding> =
-        describe_differing_inputs(gathered, divergence).into_iter().map(content_differs).collect();
+        describe_differing_inputs(context, divergence).into_iter().map(content_differs).collect();
 
     if divergence.has_distant_snapshots() {
         let message = "the snapshots list the same members and show no sign of a restore, but \
@@ -76,7 +76,7 @@ pub(super) fn findings_about_divergence(
     }
 
     let is_correct_data_unknown = divergence.evidence() == DivergenceEvidence::CorrectDataUnknown;
-    if is_correct_data_unknown && !gathered.has_recovery_source() {
+    if is_correct_data_unknown && !context.has_recovery_source() {
         let message = format!(
             "a quorum requires {} of the {} voters, but these files do not show that enough \
              voters agree. A higher revision does not indicate which member is correct",
@@ -88,7 +88,9 @@ pub(super) fn findings_about_divergence(
     findings
 }
 
-fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergence) -> Vec<String> {
+/// Returns a message for each wrong input, which compares it with the first correct one. If no
+/// input is known to be correct, returns a message for each pair that differs.
+fn describe_differing_inputs(context: &Gathered<'_>, divergence: &DataDivergence) -> Vec<String> {
     let mut messages = Vec::new();
     if let Some(&correct) = divergence.correct_inputs().first() {
         for wrong in divergence.wrong_inputs() {
@@ -97,19 +99,19 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
             else {
                 continue;
             };
-            let explanation = explain_why_input_is_wrong(gathered, divergence, wrong);
-            let details = describe_difference(gathered, correct, wrong, difference);
+            let explanation = explain_wrong_input(context, divergence, wrong);
+            let details = describe_difference(context, correct, wrong, difference);
             messages.push(format!("{explanation}. {details}"));
         }
     } else {
         for pair in &divergence.inputs_grouped_by_data.differences {
             let first = pair.one;
             let second = pair.other;
-            let details = describe_difference(gathered, first, second, &pair.difference);
+            let details = describe_difference(context, first, second, &pair.difference);
             messages.push(format!(
                 "{} differs from {}. {details}",
-                gathered.path(first),
-                gathered.path(second)
+                context.path(first),
+                context.path(second)
             ));
         }
     }
@@ -119,13 +121,13 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
 /// Returns the sentence that calls the input at `input_index` wrong, because it differs from a
 /// quorum or from the WAL. A backup file does not record which member it came from, so a quorum
 /// that involves backups is stated conditionally.
-fn explain_why_input_is_wrong(
-    gathered: &Gathered<'_>,
+fn explain_wrong_input(
+    context: &Gathered<'_>,
     divergence: &DataDivergence,
     input_index: InputIndex,
 ) -> String {
-    let wrong_path = gathered.path(input_index);
-    let correct_paths = gathered.path_list(&divergence.correct_inputs());
+    let wrong_path = context.path(input_index);
+    let correct_paths = context.path_list(&divergence.correct_inputs());
     match divergence.evidence() {
         DivergenceEvidence::Quorum(_) if divergence.involves_snapshot_files() => {
             format!(
@@ -148,7 +150,7 @@ fn explain_why_input_is_wrong(
 
 /// Says where two inputs are in the raft log, and which keys and auth revisions differ.
 fn describe_difference(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     first: InputIndex,
     second: InputIndex,
     difference: &Difference,
@@ -160,11 +162,11 @@ fn describe_difference(
     }
 
     let describe_position = |input: InputIndex| {
-        let state = gathered.facts.for_input(input)?.state.as_ref()?;
+        let state = context.facts.for_input(input)?.state.as_ref()?;
         let index = applied_index(state);
         Some(format!(
             "{} has revision {} at raft index {index}",
-            gathered.path(input),
+            context.path(input),
             state.revision
         ))
     };
@@ -173,21 +175,22 @@ fn describe_difference(
     {
         text += &format!(". {first_position}, and {second_position}");
     }
-    if let Some(sentence) = describe_differing_auth_revisions(gathered, first, second) {
+    if let Some(sentence) = describe_auth_difference(context, first, second) {
         text += &format!(". {sentence}");
     }
     text
 }
 
-/// etcd rejects a write whose auth revision is lower than its own, so different auth revisions can
-/// be the cause of different keys. Returns `None` if they are equal or unknown.
-fn describe_differing_auth_revisions(
-    gathered: &Gathered<'_>,
+/// Returns a sentence with the auth revisions of two inputs, or `None` if they are equal or
+/// unknown. etcd rejects a write whose auth revision is lower than its own, so different auth
+/// revisions can be the cause of different keys.
+fn describe_auth_difference(
+    context: &Gathered<'_>,
     first: InputIndex,
     second: InputIndex,
 ) -> Option<String> {
-    let first_state = gathered.facts.for_input(first)?.state.as_ref()?;
-    let second_state = gathered.facts.for_input(second)?.state.as_ref()?;
+    let first_state = context.facts.for_input(first)?.state.as_ref()?;
+    let second_state = context.facts.for_input(second)?.state.as_ref()?;
     let first_revision = first_state.auth_revision?;
     let second_revision = second_state.auth_revision?;
     if first_revision == second_revision {
@@ -199,7 +202,7 @@ fn describe_differing_auth_revisions(
     let consequence = if can_lag_explain { "" } else { ", so they may accept different writes" };
     Some(format!(
         "The auth revision is {first_revision} in {} and {second_revision} in {}{consequence}",
-        gathered.path(first),
-        gathered.path(second)
+        context.path(first),
+        context.path(second)
     ))
 }

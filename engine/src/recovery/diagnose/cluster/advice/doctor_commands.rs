@@ -10,38 +10,39 @@ use crate::recovery::{
 
 /// Returns the `doctor` command line for the inputs at `indexes`, with the WAL directories passed
 /// for them.
-pub(super) fn doctor_command(gathered: &Gathered<'_>, indexes: &[InputIndex]) -> String {
+pub(super) fn doctor_command(context: &Gathered<'_>, indexes: &[InputIndex]) -> String {
     let inputs: Vec<&Facts> =
-        indexes.iter().filter_map(|index| gathered.facts.for_input(*index)).collect();
+        indexes.iter().filter_map(|index| context.facts.for_input(*index)).collect();
     let paths = inputs.iter().map(|input| input.path.clone()).collect();
     let wal_dirs = inputs.iter().filter_map(|input| input.given_wal_dir.clone()).collect();
-    gathered.command_line(&Task::Doctor { paths, wal_dirs })
+    context.command_line(&Task::Doctor { paths, wal_dirs })
 }
 
-pub(super) fn doctor_command_for_all(gathered: &Gathered<'_>) -> String {
-    gathered.command_line(&Task::Doctor {
-        paths: gathered.input_paths(),
-        wal_dirs: gathered.given_wal_dirs(),
+pub(super) fn doctor_command_for_all(context: &Gathered<'_>) -> String {
+    context.command_line(&Task::Doctor {
+        paths: context.input_paths(),
+        wal_dirs: context.given_wal_dirs(),
     })
 }
 
-pub(super) fn doctor_command_with_file(gathered: &Gathered<'_>, additional_file: &Path) -> String {
-    let mut paths = gathered.input_paths();
+/// Returns the `doctor` command line for all inputs and `additional_file`.
+pub(super) fn doctor_command_with_file(context: &Gathered<'_>, additional_file: &Path) -> String {
+    let mut paths = context.input_paths();
     paths.push(additional_file.to_path_buf());
-    gathered.command_line(&Task::Doctor { paths, wal_dirs: gathered.given_wal_dirs() })
+    context.command_line(&Task::Doctor { paths, wal_dirs: context.given_wal_dirs() })
 }
 
 /// Returns a `doctor` task for the paths that the user passed. Where `replacement` returns a path
 /// for an input, that path is used instead.
 pub(super) fn doctor_task_with_replacements(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     user_options: &RecoverySettings,
     replacement: impl Fn(&Facts) -> Option<PathBuf>,
 ) -> Task {
     let mut paths = Vec::new();
-    for argument in user_options.paths_as_given(gathered.facts) {
-        let input = gathered.facts.iter().find(|input| input.path == argument.path);
+    for argument in user_options.paths_as_given(context.facts) {
+        let input = context.facts.iter().find(|input| input.path == argument.path);
         paths.push(input.and_then(&replacement).unwrap_or(argument.path));
     }
-    Task::Doctor { paths, wal_dirs: gathered.given_wal_dirs() }
+    Task::Doctor { paths, wal_dirs: context.given_wal_dirs() }
 }

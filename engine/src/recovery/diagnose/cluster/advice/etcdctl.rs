@@ -9,13 +9,13 @@ use crate::{base::shell, recovery::diagnose::cluster::comparison::launch::NodeLa
 /// The address of a member whose URLs are unknown.
 const LOCAL_ADDRESS: &str = "127.0.0.1:2379";
 
-/// Calls members of a running cluster.
+/// Builds etcdctl command lines for some members of a running cluster.
 #[derive(Clone, Debug)]
 pub(super) struct EtcdctlCommands {
     /// The command up to its arguments.
     program: String,
-    /// Assignments for all that is known. Unlike flags, they do not conflict with the variables
-    /// that a user has exported.
+    /// The `ETCDCTL_*` assignments for the known connection settings. Unlike flags, they do not
+    /// conflict with the variables that a user has exported.
     variables: String,
     are_certificate_paths_unknown: bool,
     is_auth_enabled: bool,
@@ -26,7 +26,7 @@ impl EtcdctlCommands {
     /// TLS files come from the node's settings if these are known, and are placeholders otherwise.
     /// If the db has authentication enabled, the root user is added with a placeholder password.
     pub(super) fn new(nodes: &ClusterNodes<'_>, endpoints: &[String]) -> Self {
-        let ClusterNodes { gathered, launch_settings, .. } = nodes;
+        let ClusterNodes { context, launch_settings, .. } = nodes;
         let endpoints = match endpoints {
             [] if launch_settings.is_some_and(|launch_settings| {
                 launch_settings.client_certificate_and_key.is_some()
@@ -49,7 +49,7 @@ impl EtcdctlCommands {
             }
         }
 
-        let mut inputs = gathered.recovery_source().into_iter().chain(gathered.facts);
+        let mut inputs = context.recovery_source().into_iter().chain(context.facts);
         let is_auth_enabled =
             inputs.find_map(|input| input.state.as_ref()).is_some_and(|state| state.auth);
         if is_auth_enabled {
@@ -57,7 +57,7 @@ impl EtcdctlCommands {
             variables += " ETCDCTL_USER=root:PASSWORD";
         }
 
-        let needs_placeholder_flags = !nodes.is_unit_or_manifest_known();
+        let needs_placeholder_flags = !nodes.has_launch_settings();
         let program = if needs_placeholder_flags {
             shell::line(words)
         } else {
@@ -77,7 +77,7 @@ impl EtcdctlCommands {
         format!("{} {}", self.program, shell::line(arguments))
     }
 
-    /// The command that prints the status of each endpoint. Only its JSON has the revision.
+    /// Returns the command that prints the status of each endpoint. Only its JSON has the revision.
     pub(super) fn status(&self) -> String {
         self.line(&["endpoint", "status", "--write-out=json"])
     }
@@ -109,6 +109,7 @@ impl EtcdctlCommands {
     }
 }
 
+/// Returns the `ETCDCTL_*` assignments for the node's TLS files, each with a leading space.
 fn tls_variables(launch_settings: &NodeLaunchSettings) -> String {
     let assignment = |name: &str, file: &Path| format!(" ETCDCTL_{name}={}", shell::quote(file));
     let mut variables = String::new();

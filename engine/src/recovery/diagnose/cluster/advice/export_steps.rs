@@ -15,12 +15,12 @@ use crate::{
 
 /// Adds the step that exports the v2 API keys of `recovery_source` to a JSON file, if it has any.
 pub(super) fn add_v2_export_step(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     recovery_source: &Facts,
     steps: &mut Vec<Step>,
 ) {
     if recovery_source.has(Code::V2Data) {
-        let output = format!("{}-v2.json", recovery_output_name(gathered, recovery_source)).into();
+        let output = format!("{}-v2.json", recovery_output_name(context, recovery_source)).into();
         let export = Task::ExportV2 {
             input: recovery_source.path.clone(),
             wal_dir: recovery_source.given_wal_dir.clone(),
@@ -28,18 +28,18 @@ pub(super) fn add_v2_export_step(
         };
         let why = "export the v2 API keys to a file before you remove the old data dir. These \
             keys are not copied to a new cluster";
-        steps.push(step(why, gathered.command_line(&export)));
+        steps.push(step(why, context.command_line(&export)));
     }
 }
 
 /// Adds the steps for a member whose db and WAL contain different data: save a snapshot by each
 /// recovery method, and then diagnose each snapshot. The user must decide which is correct.
-pub(super) fn add_steps_for_db_contradicting_wal(
-    gathered: &Gathered<'_>,
+pub(super) fn add_db_wal_conflict_steps(
+    context: &Gathered<'_>,
     recovery_source: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    let output_name = recovery_output_name(gathered, recovery_source);
+    let output_name = recovery_output_name(context, recovery_source);
     let mut outputs = Vec::new();
     for (number, method) in (1..).zip(recovery_source.recovery_methods()) {
         let requires_db_to_match_wal = *method == Way::Plain;
@@ -48,16 +48,16 @@ pub(super) fn add_steps_for_db_contradicting_wal(
         let wal_since_restore = recovery_source.log.as_ref().filter(|log| log.restored.is_some());
         let why = match (method, wal_since_restore) {
             (Way::FromWal, Some(log)) => {
-                let unreplayable_writes_warning = log.dependent_writes_warning();
+                let warning = log.dependent_writes_warning();
                 format!(
                     "save the post-restore writes, which exist only in the \
-                     WAL{unreplayable_writes_warning}"
+                     WAL{warning}"
                 )
             }
             (method, _) => format!("save {}", describe_saved_data(method)),
         };
         let save = Task::save_data_dir(recovery_source, method.clone(), output.clone());
-        steps.push(step(why, gathered.command_line(&save)));
+        steps.push(step(why, context.command_line(&save)));
         outputs.push(output);
     }
 
@@ -66,10 +66,11 @@ pub(super) fn add_steps_for_db_contradicting_wal(
             "check {} if it contains the correct data. This command prints recovery instructions",
             output.display()
         );
-        steps.push(step(why, gathered.command_line(&Task::diagnose_alone(output))));
+        steps.push(step(why, context.command_line(&Task::diagnose_alone(output))));
     }
 }
 
+/// Names the data that `recovery_method` saves, in words that follow "save".
 fn describe_saved_data(recovery_method: &Way) -> &'static str {
     match recovery_method {
         Way::Plain | Way::Received(_) => "the data of the db",

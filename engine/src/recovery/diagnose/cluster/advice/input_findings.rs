@@ -1,4 +1,4 @@
-//! The findings that the comparison gives about single inputs.
+//! The findings about single inputs, most of which only a comparison with the others reveals.
 
 use super::{
     context::{ComparedInput, Gathered, has_db_but_no_wal, is_startable},
@@ -13,15 +13,15 @@ use crate::{
     },
 };
 
-pub(super) fn findings_about_each_input(gathered: &Gathered<'_>) -> Vec<Finding> {
+pub(super) fn findings_about_each_input(context: &Gathered<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for input in gathered.inputs() {
+    for input in context.inputs() {
         findings.extend(unreadable_input_finding(input.facts));
-        findings.extend(db_without_wal_finding(gathered, input.facts));
+        findings.extend(db_without_wal_finding(context, input.facts));
         findings.extend(forced_new_cluster_finding(input.facts));
-        findings.extend(outdated_copy_finding(gathered, input));
-        findings.extend(discarded_entries_note(gathered, input));
-        findings.extend(lagging_member_note(gathered, input));
+        findings.extend(outdated_copy_finding(context, input));
+        findings.extend(discarded_entries_note(context, input));
+        findings.extend(lagging_member_note(context, input));
     }
     findings
 }
@@ -31,7 +31,9 @@ pub(super) fn unreadable_input_finding(input: &Facts) -> Option<Finding> {
     Some(Finding::unreadable(format!("{} cannot be read: {problem}", input.path.display())))
 }
 
-fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Finding> {
+/// Says which cluster or member a db without a WAL belongs to, as far as the other inputs show it.
+/// Only a WAL records these ids.
+fn db_without_wal_finding(context: &Gathered<'_>, input: &Facts) -> Option<Finding> {
     let path = input.path.display();
     if input.is_of_other_cluster {
         let message = format!(
@@ -40,7 +42,7 @@ fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Find
         );
         return Some(Finding::damage(Code::Stranger, Place::File, message));
     }
-    let is_only_input = gathered.facts.len() <= 1;
+    let is_only_input = context.facts.len() <= 1;
     if !has_db_but_no_wal(input) || is_only_input {
         return None;
     }
@@ -49,7 +51,7 @@ fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Find
         Some(id) => format!(
             "of the members listed in its db, {} is the only member whose data dir was not \
              specified. The db either belongs to that member or is a copy of another member's db",
-            MemberRoster::new(gathered).display_name(id)
+            MemberRoster::new(context).display_name(id)
         ),
         None => "its db does not show which member it belongs to".to_owned(),
     };
@@ -57,6 +59,8 @@ fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Find
     Some(Finding::note(Code::DbOnly, Place::File, message))
 }
 
+/// Warns if the WAL of `input` shows a start with `--force-new-cluster`, which may have lost writes
+/// that only the other members had.
 fn forced_new_cluster_finding(input: &Facts) -> Option<Finding> {
     let raft_index = input.log.as_ref()?.forced?;
     let path = input.path.display();
@@ -68,17 +72,19 @@ fn forced_new_cluster_finding(input: &Facts) -> Option<Finding> {
     Some(Finding::warning(Code::ForcedNewCluster, Place::File, message))
 }
 
-fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+/// Explains why the WAL of `input` is distrusted, if it is or may be an outdated copy. It counts as
+/// damage if the member has lost votes or entries, because starting it could lose writes.
+fn outdated_copy_finding(context: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let reason_for_distrust = input.standing.discount?;
     let path = input.facts.path.display();
     let member = input.facts.member.map(|id| id.to_string()).unwrap_or_default();
 
     match reason_for_distrust {
-        Discount::Older(newer_copy) if gathered.is_single_timeline() => {
+        Discount::Older(newer_copy) if context.is_single_timeline() => {
             let message = format!(
                 "{path} and {} are data dirs of the same member ({member}). {path} is not newer, \
                  so it is ignored",
-                gathered.path(newer_copy)
+                context.path(newer_copy)
             );
             Some(Finding::note(Code::OlderCopy, Place::File, message))
         }
@@ -86,7 +92,7 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
             let message = format!(
                 "{path} is ignored because {} is a damaged data dir of the same member ({member}) \
                  and may be newer",
-                gathered.path(damaged_copy)
+                context.path(damaged_copy)
             );
             Some(Finding::warning(Code::OlderCopy, Place::File, message))
         }
@@ -101,7 +107,7 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
         }
         Discount::RolledBack => {
             let last_index = input.facts.log.as_ref().map_or(0, |log| log.last().index);
-            let commit_index = gathered.quorum().map_or(0, |quorum| quorum.committed);
+            let commit_index = context.quorum().map_or(0, |quorum| quorum.committed);
             let message = format!(
                 "{path} ends at entry {last_index}, but entry {commit_index} was committed, and \
                  too few of the other members could have stored that entry to form a quorum. This \
@@ -116,10 +122,11 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
     }
 }
 
-fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+/// Returns a note on the entries in the WAL of `input` that the leader of a later term discarded.
+fn discarded_entries_note(context: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let (first_index, last_index) = input.overlap.overruled?;
     let discarded =
-        gathered.missing_entries.iter().find(|(entries, _)| entries.holding_input == input.index);
+        context.missing_entries.iter().find(|(entries, _)| entries.holding_input == input.index);
     let keys =
         discarded.map(|(_, writes)| key_list(writes.count, &writes.keys)).unwrap_or_default();
 
@@ -133,21 +140,23 @@ fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> 
     Some(Finding::note(Code::Overruled, Place::File, message))
 }
 
-fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+/// Returns a note on how far a data dir is behind the chosen state, and whether its member will
+/// catch up.
+fn lagging_member_note(context: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let entries_behind = input.overlap.behind?;
-    if entries_behind == 0 || gathered.source == Some(input.index) || input.facts.is_backup_file {
+    if entries_behind == 0 || context.source == Some(input.index) || input.facts.is_backup_file {
         return None;
     }
 
     let entries = counted(entries_behind, "entry", "entries");
-    let revisions = match revisions_behind_recovery_source(gathered, input) {
+    let revisions = match revisions_behind_source(context, input) {
         Some(count) if count > 0 => {
             format!(" and {}", counted(count.unsigned_abs(), "revision", "revisions"))
         }
         _ => String::new(),
     };
 
-    let can_catch_up = gathered.has_intact_quorum()
+    let can_catch_up = context.has_intact_quorum()
         && matches!(input.standing.role, Role::Voter | Role::Learner)
         && input.has_trusted_wal()
         && is_startable(input.facts);
@@ -168,16 +177,16 @@ fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Opt
 /// How many revisions `input` is behind the data chosen for recovery. `None` if that is unknown, or
 /// if the input has entries that a later leader did not have, which makes the revisions
 /// incomparable.
-pub(super) fn revisions_behind_recovery_source(
-    gathered: &Gathered<'_>,
+pub(super) fn revisions_behind_source(
+    context: &Gathered<'_>,
     input: ComparedInput<'_>,
 ) -> Option<i64> {
     let was_wal_compared_with_source = input.overlap.behind.is_some();
-    if !was_wal_compared_with_source || input.has_entries_unknown_to_later_leader() {
+    if !was_wal_compared_with_source || input.has_diverged_entries() {
         return None;
     }
 
     let input_revision = input.facts.recoverable_state()?.revision;
-    let chosen_revision = gathered.recovery_source()?.recoverable_state()?.revision;
+    let chosen_revision = context.recovery_source()?.recoverable_state()?.revision;
     Some(chosen_revision.saturating_sub(input_revision).max(0))
 }

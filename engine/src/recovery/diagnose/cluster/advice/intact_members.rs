@@ -13,6 +13,7 @@ use crate::{
 pub(super) struct IntactMembers {
     pub voters: Vec<MemberId>,
     pub learners: Vec<MemberId>,
+    /// The members that are left out of both lists, because their data has diverged.
     pub excluded_as_diverged: Vec<MemberId>,
 }
 
@@ -20,14 +21,14 @@ impl IntactMembers {
     /// Selects the members that keep their data dirs: the intact voters and the learners that can
     /// start, except for the members in `excluded_as_diverged`, whose data has diverged.
     pub(super) fn new(
-        gathered: &Gathered<'_>,
+        context: &Gathered<'_>,
         quorum: &Quorum,
         excluded_as_diverged: &[MemberId],
     ) -> Self {
-        let roster = MemberRoster::new(gathered);
+        let roster = MemberRoster::new(context);
         let has_correct_data = |id: &MemberId| !excluded_as_diverged.contains(id);
         let learners = member_ids(&quorum.conf.learners);
-        let learners = learners.filter(|id| startable_data_dir(gathered, *id).is_some());
+        let learners = learners.filter(|id| startable_data_dir(context, *id).is_some());
         Self {
             voters: roster.sorted_by_name(quorum.intact.iter().copied().filter(has_correct_data)),
             learners: roster.sorted_by_name(learners.filter(has_correct_data)),
@@ -37,15 +38,15 @@ impl IntactMembers {
 
     /// Returns those of these intact members that have a data dir among the inputs and are not
     /// running, so a step must start them.
-    pub(super) fn stopped(&self, gathered: &Gathered<'_>) -> Vec<MemberId> {
+    pub(super) fn stopped(&self, context: &Gathered<'_>) -> Vec<MemberId> {
         let is_stopped =
-            |id: &MemberId| startable_data_dir(gathered, *id).is_some_and(|dir| !dir.running);
+            |id: &MemberId| startable_data_dir(context, *id).is_some_and(|dir| !dir.running);
         self.voters.iter().chain(&self.learners).copied().filter(is_stopped).collect()
     }
 
     /// Whether a step must start one of these members.
-    pub(super) fn has_stopped_member(&self, gathered: &Gathered<'_>) -> bool {
-        !self.stopped(gathered).is_empty()
+    pub(super) fn has_stopped_member(&self, context: &Gathered<'_>) -> bool {
+        !self.stopped(context).is_empty()
     }
 
     /// Whether these voters can elect a leader.
@@ -53,14 +54,15 @@ impl IntactMembers {
         self.voters.len() >= quorum.conf.majority()
     }
 
-    /// The client URLs of each voter. A learner refuses most requests.
-    pub(super) fn client_urls(&self, gathered: &Gathered<'_>) -> Vec<Vec<String>> {
-        MemberRoster::new(gathered).client_urls(&self.voters)
+    /// Returns the client URLs of each voter. Learners are left out, because they refuse most
+    /// requests.
+    pub(super) fn client_urls(&self, context: &Gathered<'_>) -> Vec<Vec<String>> {
+        MemberRoster::new(context).client_urls(&self.voters)
     }
 }
 
 /// Returns the data dir on which the member `id` can be started, perhaps after damaged files are
 /// moved away.
-pub(super) fn startable_data_dir<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
-    gathered.trusted_dirs_of(&[id]).into_iter().map(|dir| dir.facts).find(|dir| is_startable(dir))
+pub(super) fn startable_data_dir<'g>(context: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+    context.trusted_dirs_of(&[id]).into_iter().map(|dir| dir.facts).find(|dir| is_startable(dir))
 }

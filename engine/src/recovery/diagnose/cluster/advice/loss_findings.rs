@@ -1,4 +1,5 @@
-//! Turns the per-file loss reports into findings, so that each loss is reported once.
+//! Turns the ledger, which says for each input file whether its writes are recovered, into
+//! findings. Each loss is reported once.
 
 use super::context::Gathered;
 use crate::{
@@ -22,12 +23,12 @@ const MAX_LISTED_PATHS: usize = 5;
 /// newer salvageable data, and from each state that the user could choose instead. Also warns
 /// against starting data dirs from another timeline.
 pub(super) fn findings_about_losses(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
-    let mut findings = checked.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
+    let mut findings = decision.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
 
-    if let Some(salvage) = &checked.newer_recovery_with_missing_data {
+    if let Some(salvage) = &decision.newer_recovery_with_missing_data {
         let describe_missing_part = |hole: &Finding| {
             format!(
                 "the newest data (revision {}) is incomplete: {}",
@@ -39,7 +40,7 @@ pub(super) fn findings_about_losses(
         );
     }
 
-    for alternative_recovery in &checked.recoveries_to_choose_from {
+    for alternative_recovery in &decision.recoveries_to_choose_from {
         for LossDescription { is_certain, text } in describe_losses(&alternative_recovery.ledger) {
             let loses = if is_certain { "loses" } else { "may lose" };
             let message = format!("choosing {} {loses} {text}", alternative_recovery.in_words());
@@ -47,11 +48,11 @@ pub(super) fn findings_about_losses(
         }
     }
 
-    for &dir in &checked.dirs_of_other_histories {
-        let path = gathered.path(dir);
+    for &dir in &decision.dirs_of_other_histories {
+        let path = context.path(dir);
         let mut message = format!("{path} is on a diverged timeline, so do not start it");
 
-        let mut reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+        let mut reports = decision.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let may_lack_its_writes =
             reports.any(|report| report.input_index == dir && report.is_possible_loss());
         if !may_lack_its_writes {
@@ -62,6 +63,8 @@ pub(super) fn findings_about_losses(
     findings
 }
 
+/// Returns the findings about what `recovery` lacks or may lack: writes in the input files, files
+/// that are only assumed to be harmless, holes, and differences that no input resolves.
 fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
     let mut findings = Vec::new();
     for LossDescription { is_certain, text } in describe_losses(&recovery.ledger) {
@@ -94,6 +97,8 @@ fn warning(code: Code, message: String) -> Finding {
     Finding::warning(code, Place::File, message)
 }
 
+/// Whether `recovery` certainly lacks data. It either leaves out writes that an input has, or has
+/// parts of which no input has an intact copy.
 pub(super) fn has_proven_loss(recovery: &Recovery) -> bool {
     let omits_known_writes = !recovery.left_out.is_empty();
     let has_parts_without_intact_copy = !recovery.holes.is_empty();
@@ -105,11 +110,13 @@ fn describe_state(revision: i64, keys: Option<u64>) -> String {
     format!("revision {revision}{}", keys.unwrap_or_default())
 }
 
+/// The text about one loss, which is either proven or only possible.
 struct LossDescription {
     is_certain: bool,
     text: String,
 }
 
+/// The files that have the same loss. The path in `loss` is empty.
 struct FilesWithSameLoss {
     loss: LedgerLine,
     paths: Vec<String>,
@@ -129,6 +136,7 @@ fn describe_losses(file_reports: &[LedgerLine]) -> Vec<LossDescription> {
     descriptions
 }
 
+/// Groups the files with a possible loss by that loss, in the order in which each first occurs.
 fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
     let mut groups: Vec<FilesWithSameLoss> = Vec::new();
     for report in file_reports.iter().filter(|report| report.is_possible_loss()) {
@@ -156,6 +164,7 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
     groups
 }
 
+/// Whether two reports, whose paths were cleared, describe the same loss.
 fn can_share_one_message(first: &LedgerLine, second: &LedgerLine) -> bool {
     // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
     // differ.
@@ -168,7 +177,7 @@ fn can_share_one_message(first: &LedgerLine, second: &LedgerLine) -> bool {
 }
 
 impl Recovery {
-    /// Gives its revision and, if they were counted, the number of its keys.
+    /// Describes the state by its revision and, if they were counted, the number of its keys.
     pub fn state_in_words(&self) -> String {
         describe_state(self.revision, self.keys)
     }

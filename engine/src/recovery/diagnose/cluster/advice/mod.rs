@@ -3,6 +3,25 @@
 //!
 //! Start at `build_answer`, which fills an `answer` from the `context`. `next_steps` selects among
 //! the other files that end in `_steps`. The files that end in `_findings` supply the findings.
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | input | A data dir or a backup file that is examined. One path of the user, an *argument*, can yield several inputs. |
+//! | recovery source | The data that was chosen for recovery: an input, or a state that was built from several. |
+//! | base | The input whose db the recovery starts from, before any WAL is applied. |
+//! | ledger | The result of checking the recovered data against all input files. It has a *report* (`LedgerLine`) on each db, WAL or other file. |
+//! | proven loss | Writes that a file is shown to have, and that the recovered data lacks. |
+//! | possible loss | A proven loss, or a file for which the check is *inconclusive*. |
+//! | hole | A part of the recovered data of which no input has an intact copy. |
+//! | joined | Pieced together from the intact parts of damaged inputs. |
+//! | bump | The number that a restore adds to the revision (`--bump-revision`). |
+//! | timeline | One history of a cluster. A restore or `--force-new-cluster` can start another with the same cluster id. |
+//! | diverged member | A member whose data differs from that of the others after the same raft entries. |
+//! | trusted WAL | A WAL that is not known or suspected to be damaged, incomplete or outdated. |
+//! | intact voter | A voter with a trusted WAL whose data dir can be started, perhaps after damaged files are moved away. |
+//! | unused file, leftover, stray | A file that lies in or next to an input, and that etcd does not read. |
+//! | launch settings | What the systemd unit or static pod manifest of one node says about its etcd. |
+//! | short advice | The version of the steps that uses etcdsnap's own commands where it can. See `step`. |
 
 pub(super) mod answer;
 mod answer_sections;

@@ -21,7 +21,7 @@ pub(super) fn move_data_dir_away_step(data_dir: &Facts, display_name: &str) -> S
     step(why, moves.join(" && ")).with_preparations([stop_before_move(display_name)])
 }
 
-/// The action that must precede a move of the data dir of the member `display_name`.
+/// Returns the instruction to stop the member `display_name` before its data dir is moved.
 fn stop_before_move(display_name: &str) -> String {
     format!("stop {display_name} on its node. It must not restart automatically")
 }
@@ -35,7 +35,7 @@ pub(super) fn move_unknown_dir_away_step(display_name: &str) -> Step {
         .with_preparations([stop_before_move(display_name)])
 }
 
-/// A command that renames `files`, so that a server ignores them and nothing is lost.
+/// Returns a command that renames `files`, so that etcd ignores them and nothing is lost.
 pub(super) fn move_files_aside_command(files: &[PathBuf]) -> String {
     match files {
         [file] => rename_command(file, ".aside"),

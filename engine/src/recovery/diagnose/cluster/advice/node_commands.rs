@@ -26,9 +26,11 @@ pub(super) fn is_bitnami(inputs: &[Facts]) -> bool {
     })
 }
 
-/// The nodes of the cluster.
+/// Knows how etcd is run on the nodes of the cluster, and builds the steps that stop, start or
+/// replace a member there.
 pub(super) struct ClusterNodes<'n> {
-    pub gathered: &'n Gathered<'n>,
+    pub context: &'n Gathered<'n>,
+    /// The settings from one node's unit file or manifest, if these are known.
     pub launch_settings: Option<&'n NodeLaunchSettings>,
     distribution: Option<KubernetesDistribution>,
     pub are_bitnami_containers: bool,
@@ -37,22 +39,19 @@ pub(super) struct ClusterNodes<'n> {
 impl<'n> ClusterNodes<'n> {
     /// Detects from the inputs how etcd is run: by k3s or RKE2, in Bitnami containers, or directly.
     /// `launch_settings` come from one node's unit file or manifest, if these are known.
-    pub fn new(
-        gathered: &'n Gathered<'n>,
-        launch_settings: Option<&'n NodeLaunchSettings>,
-    ) -> Self {
-        let distribution = KubernetesDistribution::detect(gathered.facts);
-        let are_bitnami_containers = is_bitnami(gathered.facts);
-        Self { gathered, launch_settings, distribution, are_bitnami_containers }
+    pub fn new(context: &'n Gathered<'n>, launch_settings: Option<&'n NodeLaunchSettings>) -> Self {
+        let distribution = KubernetesDistribution::detect(context.facts);
+        let are_bitnami_containers = is_bitnami(context.facts);
+        Self { context, launch_settings, distribution, are_bitnami_containers }
     }
 
     /// Returns whether etcdsnap's own commands can stop and start etcd on these nodes. They cannot
     /// under k3s or RKE2, or in Bitnami containers.
-    pub fn supports_etcdsnap_node_commands(&self) -> bool {
+    pub fn supports_node_commands(&self) -> bool {
         self.distribution.is_none() && !self.are_bitnami_containers
     }
 
-    pub fn is_unit_or_manifest_known(&self) -> bool {
+    pub fn has_launch_settings(&self) -> bool {
         self.launch_settings.is_some()
     }
 
@@ -63,31 +62,31 @@ impl<'n> ClusterNodes<'n> {
     pub fn manifest_valid_for(&self, member_names: &[String]) -> Option<PathBuf> {
         let NodeLaunchSettings { manifest, member_name: manifest_member, .. } =
             self.launch_settings?;
-        let is_system_path_on_every_node =
-            ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
-        let has_no_other_voter = self.gathered.membership().voters.len() <= 1;
+        let is_system_path = ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
+        let has_no_other_voter = self.context.membership().voters.len() <= 1;
         let describes_these_members = has_no_other_voter
             || member_names.iter().all(|name| Some(name) == manifest_member.as_ref());
-        (is_system_path_on_every_node || describes_these_members).then(|| manifest.clone())
+        (is_system_path || describes_these_members).then(|| manifest.clone())
     }
 
     /// Returns a step whose etcdsnap command performs `action`, to be run on the nodes of the
     /// members `member_names`.
-    pub fn etcdsnap_node_command_step(
+    pub fn node_command_step(
         &self,
         why: &str,
         action: NodeAction,
         member_names: &[String],
     ) -> Step {
         let task = Task::Node { action, manifest: self.manifest_valid_for(member_names) };
-        step(why, self.gathered.command_line(&task)).on_node()
+        step(why, self.context.command_line(&task)).on_node()
     }
 
-    /// The steps that replace the member `display_name` if its settings are unknown. The user must
-    /// fill them in, so that the commands cannot act on another etcd of the same node.
-    pub fn rejoin_steps_with_manifest_placeholder(&self, display_name: &str) -> Vec<Step> {
+    /// Returns the steps that check for a leader and replace the member `display_name`, if its
+    /// settings are unknown. The user must fill in their path, so that the commands cannot act on
+    /// another etcd of the same node.
+    pub fn check_and_rejoin_steps(&self, display_name: &str) -> Vec<Step> {
         let command = |action| {
-            self.gathered.command_line(&Task::Node { action, manifest: Some("FILE".into()) })
+            self.context.command_line(&Task::Node { action, manifest: Some("FILE".into()) })
         };
         let why_check = format!(
             "check that the other members have a leader. Run this on {display_name}'s node. \
@@ -102,20 +101,16 @@ impl<'n> ClusterNodes<'n> {
         ]
     }
 
-    /// The step that replaces the member `display_name` in a cluster that runs at `endpoint`, if
-    /// the member's settings are unknown.
-    pub fn rejoin_step_with_manifest_placeholder(
-        &self,
-        display_name: &str,
-        endpoint: Option<&String>,
-    ) -> Step {
+    /// Returns the step that replaces the member `display_name` in a cluster that runs at
+    /// `endpoint`. The member's settings are unknown, so the user must fill in their path.
+    pub fn placeholder_rejoin_step(&self, display_name: &str, endpoint: Option<&String>) -> Step {
         let why = format!(
             "replace {display_name} with a new member once the others run. On its node, replace \
              FILE with its unit file or static pod manifest. The old data is kept"
         );
         let action = NodeAction::Rejoin(endpoint.cloned());
         let task = Task::Node { action, manifest: Some("FILE".into()) };
-        step(why, self.gathered.command_line(&task)).on_node()
+        step(why, self.context.command_line(&task)).on_node()
     }
 
     /// Returns the step that starts the members `member_names`: with kubectl for containers, with
@@ -125,7 +120,7 @@ impl<'n> ClusterNodes<'n> {
         let command = match (&self.distribution, self.launch_settings) {
             (Some(distribution), _) => format!("systemctl start {}", distribution.unit),
             _ if self.are_bitnami_containers => {
-                let membership = self.gathered.membership();
+                let membership = self.context.membership();
                 let count = match membership.voters.len() + membership.learners.len() {
                     0 => "N".to_owned(),
                     count => count.to_string(),
@@ -133,7 +128,7 @@ impl<'n> ClusterNodes<'n> {
                 format!("kubectl scale statefulset NAME --replicas={count}")
             }
             (_, Some(NodeLaunchSettings { is_pod: true, .. })) => {
-                return self.etcdsnap_node_command_step(why, NodeAction::Start, member_names);
+                return self.node_command_step(why, NodeAction::Start, member_names);
             }
             (_, Some(NodeLaunchSettings { systemd_unit: Some(unit), .. })) => {
                 shell::line(["systemctl", "start", unit])
@@ -154,7 +149,7 @@ impl<'n> ClusterNodes<'n> {
     /// etcdsnap if the node's settings are known. Otherwise it assumes a unit called `etcd`, and
     /// the short advice uses etcdsnap where that works.
     pub fn stop_step(&self, why: &str, name: String) -> Step {
-        let etcdsnap_step = self.etcdsnap_node_command_step(why, NodeAction::Stop, &[name]);
+        let etcdsnap_step = self.node_command_step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.launch_settings) {
             (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
             (None, Some(_)) => etcdsnap_step,
@@ -163,7 +158,7 @@ impl<'n> ClusterNodes<'n> {
                     "{why}. If etcd runs in a static pod or a container, stop that instead"
                 );
                 let manual = step(why, "systemctl stop etcd");
-                if self.supports_etcdsnap_node_commands() {
+                if self.supports_node_commands() {
                     manual.replaced_in_short_advice_by([etcdsnap_step])
                 } else {
                     manual
@@ -175,7 +170,7 @@ impl<'n> ClusterNodes<'n> {
     /// Returns a sentence to append to a start step whose `systemctl` command is only a guess. The
     /// text is empty if etcd runs in containers or the node's settings are known.
     pub fn static_pod_hint(&self) -> &'static str {
-        if self.are_bitnami_containers || self.is_unit_or_manifest_known() {
+        if self.are_bitnami_containers || self.has_launch_settings() {
             ""
         } else {
             ". For a static pod, put its manifest back instead"
@@ -185,12 +180,12 @@ impl<'n> ClusterNodes<'n> {
     /// Returns the step that starts the members `member_names` in the short advice. If no
     /// systemd unit is known and etcdsnap can control the nodes, it uses etcdsnap's command instead
     /// of guessing a unit name.
-    pub fn start_step_preferring_etcdsnap(&self, why: &str, member_names: &[String]) -> Step {
+    pub fn short_start_step(&self, why: &str, member_names: &[String]) -> Step {
         let would_guess_unit_name = self
             .launch_settings
             .is_none_or(|launch_settings| launch_settings.systemd_unit.is_none());
-        if self.supports_etcdsnap_node_commands() && would_guess_unit_name {
-            self.etcdsnap_node_command_step(why, NodeAction::Start, member_names)
+        if self.supports_node_commands() && would_guess_unit_name {
+            self.node_command_step(why, NodeAction::Start, member_names)
         } else {
             self.start_step(why, member_names)
         }
@@ -198,14 +193,13 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns `etcdctl_check`. Where etcdsnap's node commands work, the short advice shows its own
     /// check for a leader instead, explained by `why`.
-    pub fn use_etcdsnap_check_in_short_advice(&self, etcdctl_check: Step, why: &str) -> Step {
-        if !self.supports_etcdsnap_node_commands() {
+    pub fn with_short_leader_check(&self, etcdctl_check: Step, why: &str) -> Step {
+        if !self.supports_node_commands() {
             return etcdctl_check;
         }
 
         let on_any_member = &[];
-        let etcdsnap_check =
-            self.etcdsnap_node_command_step(why, NodeAction::Examine, on_any_member);
+        let etcdsnap_check = self.node_command_step(why, NodeAction::Examine, on_any_member);
         etcdctl_check.replaced_in_short_advice_by([etcdsnap_check])
     }
 
@@ -226,6 +220,6 @@ impl<'n> ClusterNodes<'n> {
             "rejoin the cluster from {display_name}'s node. This command {removal_clause}, moves \
              the old data away, and adds and starts a new member"
         );
-        self.etcdsnap_node_command_step(&why, NodeAction::Rejoin(endpoint.cloned()), member_names)
+        self.node_command_step(&why, NodeAction::Rejoin(endpoint.cloned()), member_names)
     }
 }

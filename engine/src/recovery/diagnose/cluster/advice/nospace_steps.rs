@@ -19,8 +19,8 @@ pub(super) fn add_clear_nospace_steps(
     urls_by_voter: &[Vec<String>],
     steps: &mut Vec<Step>,
 ) {
-    let gathered = nodes.gathered;
-    let state = gathered.recovery_source_state();
+    let context = nodes.context;
+    let state = context.recovery_source_state();
     let Some(state) = state.filter(|state| state.nospace) else { return };
 
     // Each member must be defragmented once.
@@ -28,7 +28,7 @@ pub(super) fn add_clear_nospace_steps(
         urls_by_voter.iter().filter_map(|urls| urls.first().cloned()).collect();
     let all_members = EtcdctlCommands::new(nodes, &one_url_per_voter);
     let are_all_members_running =
-        gathered.facts.iter().all(|input| input.running || input.is_backup_file);
+        context.facts.iter().all(|input| input.running || input.is_backup_file);
     let timing = if are_all_members_running { "" } else { " once the members are running" };
     let mut note_for_first_step = format!(
         "{timing}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm \
@@ -51,6 +51,7 @@ pub(super) fn add_clear_nospace_steps(
         ));
         note_for_first_step.clear();
     }
+
     steps.push(step(
         format!(
             "defragment each member to free the space{note_for_first_step}. A member does not \
@@ -73,15 +74,15 @@ pub(super) fn add_clear_nospace_steps(
 /// compact. They also wait if a later step starts stopped members, because each of those must be
 /// defragmented too.
 pub(super) fn should_clear_nospace_first(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> bool {
-    let will_start_members = gathered.has_intact_quorum()
-        && gathered.facts.iter().any(|input| is_startable(input) && !input.running);
-    let needs_history_for_comparison = checked.divergence.is_some();
-    let etcd_refuses_compaction = is_corrupt_alarm_active(gathered);
+    let will_start_members = context.has_intact_quorum()
+        && context.facts.iter().any(|input| is_startable(input) && !input.running);
+    let needs_history_for_comparison = decision.divergence.is_some();
+    let etcd_refuses_compaction = is_corrupt_alarm_active(context);
 
-    gathered.has_running_member()
+    context.has_running_member()
         && !needs_history_for_comparison
         && !etcd_refuses_compaction
         && !will_start_members

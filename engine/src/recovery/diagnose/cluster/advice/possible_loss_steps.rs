@@ -22,45 +22,42 @@ use crate::{
 
 /// Maximum number of files of one kind that get a step, or are named in one.
 const MAX_LISTED_PATHS: usize = 3;
+/// Distinguishes the output of a repeated recovery from that of the first one.
 const SUFFIX_FOR_REPEATED_RECOVERY: &str = "-settled";
 
 /// Returns independent commands with which the user can resolve doubts about whether the recovered
 /// data has every write: inspect or leave out a file, or confirm the backup of an earlier restore.
 /// `is_loss_unproven` means that the verdict reports a possible but unproven loss. At least one
 /// step is then returned, provided that there is data to recover.
-pub(super) fn steps_to_resolve_possible_loss(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+pub(super) fn possible_loss_steps(
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     is_loss_unproven: bool,
 ) -> Vec<Step> {
-    let Some(recovery) = &checked.recovery else { return Vec::new() };
+    let Some(recovery) = &decision.recovery else { return Vec::new() };
     let advisor = PossibleLossAdvisor {
-        gathered,
+        context,
         recovery,
         user_options,
-        arguments: user_options.paths_as_given(gathered.facts),
+        arguments: user_options.paths_as_given(context.facts),
     };
 
     let mut steps = Vec::from_iter(advisor.unreadable_files_step());
-    steps.extend(match &checked.divergence {
+    steps.extend(match &decision.divergence {
         // Leaving out a member that has diverged would only hide it.
-        Some(divergence) if is_loss_unproven => list_differing_keys_step(gathered, divergence),
-        _ => advisor.dismiss_warning_by_omitting_inputs_step(),
+        Some(divergence) if is_loss_unproven => list_differing_keys_step(context, divergence),
+        _ => advisor.omit_inputs_step(),
     });
-    steps.extend(advisor.dismiss_warning_by_moving_segments_step());
-    steps.extend(advisor.steps_for_files_next_to_inputs());
+    steps.extend(advisor.move_segments_step());
+    steps.extend(advisor.adjacent_file_steps());
 
     // The WAL of a restored cluster may have been replayed on the wrong backup.
-    let replays_wal_of_restored_cluster = checked.restore_origin.is_some();
-    let has_user_confirmed_backup_by_stating_bump = user_options.restored_with_bump.is_some();
-    let is_backup_confirmed = has_user_confirmed_backup_by_stating_bump
-        || recovery.is_restore_proven
-        || user_options.is_restore_source_proven();
-    if replays_wal_of_restored_cluster
-        && !is_backup_confirmed
-        && advisor.is_replayed_wal_unverified()
-    {
+    let replays_restored_wal = decision.restore_origin.is_some();
+    let user_stated_bump = user_options.restored_with_bump.is_some();
+    let is_backup_confirmed =
+        user_stated_bump || recovery.is_restore_proven || user_options.is_restore_source_proven();
+    if replays_restored_wal && !is_backup_confirmed && advisor.is_replayed_wal_unverified() {
         steps.push(advisor.confirm_backup_step());
     } else if is_loss_unproven && steps.is_empty() {
         steps.push(advisor.check_with_more_data_step());
@@ -68,10 +65,12 @@ pub(super) fn steps_to_resolve_possible_loss(
     steps
 }
 
+/// Builds the steps for files whose writes the ledger can neither find nor show to be missing.
 struct PossibleLossAdvisor<'d> {
-    gathered: &'d Gathered<'d>,
+    context: &'d Gathered<'d>,
     recovery: &'d Recovery,
     user_options: &'d RecoverySettings,
+    /// The paths as the user typed them. Each can yield several inputs.
     arguments: Vec<GivenPath>,
 }
 
@@ -79,7 +78,7 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the reports on files of this `origin` for which it is unknown whether the recovered
     /// data has all their writes. `origin` is where a file was found, for example as an input
     /// itself or in the folder of one.
-    fn inconclusive_loss_checks(
+    fn inconclusive_reports(
         &self,
         origin: ReportedFileOrigin,
     ) -> impl Iterator<Item = &LedgerLine> {
@@ -91,18 +90,20 @@ impl PossibleLossAdvisor<'_> {
     /// recovered data. `origin` is where a file was found, for example as an input itself or in the
     /// folder of one.
     fn paths_with_unproven_loss(&self, origin: ReportedFileOrigin) -> Vec<&str> {
-        let mut paths = Vec::from_iter(
-            self.inconclusive_loss_checks(origin).map(|report| report.path.as_str()),
-        );
+        let mut paths =
+            Vec::from_iter(self.inconclusive_reports(origin).map(|report| report.path.as_str()));
         paths.dedup();
         paths
     }
 
+    /// Whether the check is inconclusive for an input whose WAL the recovery has replayed.
     fn is_replayed_wal_unverified(&self) -> bool {
-        self.inconclusive_loss_checks(ReportedFileOrigin::InputItself)
+        self.inconclusive_reports(ReportedFileOrigin::InputItself)
             .any(|report| self.recovery.logs.contains(&report.path))
     }
 
+    /// Returns the step that repeats the recovery with the revision bump of the earlier restore. By
+    /// stating the bump, the user confirms that the cluster was restored from the recovery's base.
     fn confirm_backup_step(&self) -> Step {
         let why = format!(
             "confirm that the cluster was restored from {}, but only if you are sure. Replace N \
@@ -116,15 +117,18 @@ impl PossibleLossAdvisor<'_> {
         )
     }
 
+    /// Returns the step that repeats the diagnosis with one more data dir or backup.
     fn check_with_more_data_step(&self) -> Step {
         let why = "check again with more data. Replace COPY with another member's data dir and \
             its WAL, or with a later backup";
         let mut paths = paths_of(&self.arguments);
         paths.push("COPY".into());
         let doctor = Task::Doctor { paths, wal_dirs: wal_dirs_of(&self.arguments) };
-        step(why, self.gathered.command_line(&doctor))
+        step(why, self.context.command_line(&doctor))
     }
 
+    /// Returns the step that lists the owners of the files that could not be read, if there are
+    /// any.
     fn unreadable_files_step(&self) -> Option<Step> {
         let paths = self.paths_with_unproven_loss(ReportedFileOrigin::UnreadableFile);
         if paths.is_empty() {
@@ -140,7 +144,7 @@ impl PossibleLossAdvisor<'_> {
     /// from the recovered data but contribute nothing to it, or `None` if no argument can be
     /// dropped. An input stays if it proves a loss or suggests damage, because omitting it would
     /// hide that.
-    fn dismiss_warning_by_omitting_inputs_step(&self) -> Option<Step> {
+    fn omit_inputs_step(&self) -> Option<Step> {
         let mut unused_inputs = self.paths_with_unproven_loss(ReportedFileOrigin::InputItself);
         unused_inputs.retain(|path| {
             !self.contributes_to_recovery(path)
@@ -164,9 +168,10 @@ impl PossibleLossAdvisor<'_> {
                 MAX_LISTED_PATHS
             )
         );
-        Some(step_with_loss_warning(why, self.users_command_with_paths(&kept)))
+        Some(step_with_loss_warning(why, self.repeated_command(&kept)))
     }
 
+    /// Whether the recovered data uses the db, the WAL or any intact part of the input at `path`.
     fn contributes_to_recovery(&self, path: &str) -> bool {
         let Recovery { base: db_path, logs: wal_paths, taken: joined_parts, .. } = self.recovery;
         db_path == path
@@ -174,10 +179,13 @@ impl PossibleLossAdvisor<'_> {
             || joined_parts.iter().any(|part| part.path == path)
     }
 
+    /// Whether the file at `path` is shown to have writes that the recovered data lacks.
     fn has_proven_loss(&self, path: &str) -> bool {
         self.recovery.left_out.iter().any(|writes| writes.held_by == path)
     }
 
+    /// Whether dropping an argument excludes `input` and nothing else. That fails for a file which
+    /// would be found again in a directory among the other arguments.
     fn can_drop_from_arguments(&self, input: &Path) -> bool {
         let has_dedicated_argument =
             self.arguments.iter().any(|argument| is_argument_only_for(argument, input));
@@ -185,12 +193,12 @@ impl PossibleLossAdvisor<'_> {
             return false;
         }
 
-        let is_found_again_in_given_dir = input.is_file()
+        let is_in_other_argument = input.is_file()
             && self
                 .arguments
                 .iter()
                 .any(|argument| argument.path != input && input.starts_with(&argument.path));
-        !is_found_again_in_given_dir
+        !is_in_other_argument
     }
 
     /// Returns whether the comparison with the file at `path` suggests that the recovered data
@@ -207,10 +215,9 @@ impl PossibleLossAdvisor<'_> {
     /// share no entry with the recovered log, or `None` if there are none. Every run would report
     /// them as a possible loss, and no argument can exclude them. A segment that suggests damage to
     /// the recovered data stays.
-    fn dismiss_warning_by_moving_segments_step(&self) -> Option<Step> {
-        let unrelated_wals = self
-            .inconclusive_loss_checks(ReportedFileOrigin::UnusedFileInDataDir)
-            .filter(|report| {
+    fn move_segments_step(&self) -> Option<Step> {
+        let unrelated_wals =
+            self.inconclusive_reports(ReportedFileOrigin::UnusedFileInDataDir).filter(|report| {
                 report.part == LedgerPart::Wal && !report.shares_raft_log_with_recovered_data()
             });
         // An entry of an archive cannot be moved.
@@ -238,7 +245,7 @@ impl PossibleLossAdvisor<'_> {
     /// input, in its data dir or backup folder. The first steps examine a few of them alone, except
     /// WALs. The last repeats the command with narrower paths that exclude them, unless that would
     /// hide a sign of damage to the recovered data.
-    fn steps_for_files_next_to_inputs(&self) -> Vec<Step> {
+    fn adjacent_file_steps(&self) -> Vec<Step> {
         let mut unverified_files =
             self.paths_with_unproven_loss(ReportedFileOrigin::UnusedFileInDataDir);
         unverified_files
@@ -249,17 +256,20 @@ impl PossibleLossAdvisor<'_> {
         let examinable_alone = unverified_files.iter().filter(|path| !is_named_like_wal(path));
         let last_few = examinable_alone.rev().take(MAX_LISTED_PATHS);
         let mut steps: Vec<Step> = last_few.map(|path| self.examine_alone_step(path)).collect();
-        steps.extend(self.dismiss_warning_by_omitting_files_step(&unverified_files));
+        steps.extend(self.omit_files_step(&unverified_files));
         steps
     }
 
-    fn dismiss_warning_by_omitting_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
+    /// Returns the step that repeats the command with narrower paths, which exclude the
+    /// `unverified_files`. Returns `None` if none of them can be excluded, or if that would hide a
+    /// sign of damage to the recovered data.
+    fn omit_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
         let narrowed_arguments = self.arguments_avoiding(unverified_files);
         let is_still_included = |path: &str| {
             let path = Path::new(path);
             narrowed_arguments.iter().any(|argument| {
-                let is_narrowed_to_its_member_dir = argument.path == path.join("member");
-                path.starts_with(&argument.path) || is_narrowed_to_its_member_dir
+                let is_its_member_dir = argument.path == path.join("member");
+                path.starts_with(&argument.path) || is_its_member_dir
             })
         };
 
@@ -283,14 +293,16 @@ impl PossibleLossAdvisor<'_> {
             "leave out {} if you know that the recovered data is correct",
             comma_list_up_to(omitted_paths, MAX_LISTED_PATHS)
         );
-        Some(step_with_loss_warning(why, self.users_command_with_paths(&narrowed_arguments)))
+        Some(step_with_loss_warning(why, self.repeated_command(&narrowed_arguments)))
     }
 
+    /// Returns the user's paths, narrowed where possible so that they do not lead to
+    /// `excluded_files`.
     fn arguments_avoiding(&self, excluded_files: &[&str]) -> Vec<GivenPath> {
         let mut narrowed: Vec<GivenPath> = self
             .arguments
             .iter()
-            .flat_map(|argument| replace_by_subpaths_avoiding(argument, excluded_files))
+            .flat_map(|argument| narrow_argument(argument, excluded_files))
             .collect();
 
         // The recovered data may come from old member dirs that were found in a data dir. A path
@@ -316,36 +328,38 @@ impl PossibleLossAdvisor<'_> {
         let task = Task::diagnose_alone(path);
         step_with_loss_warning(
             format!("check what {path} contains. All other inputs are ignored"),
-            self.gathered.command_line(&task),
+            self.context.command_line(&task),
         )
     }
 
     /// Returns the command line that repeats the user's command, `recover` or `doctor`, on the
     /// paths in `arguments`.
-    fn users_command_with_paths(&self, arguments: &[GivenPath]) -> String {
+    fn repeated_command(&self, arguments: &[GivenPath]) -> String {
         let user_ran_recover = self.user_options.is_recovery;
         if user_ran_recover {
             return self.recover_command(arguments, RestoredWithBumpFlag::AsUserTypedIt);
         }
         let doctor = Task::Doctor { paths: paths_of(arguments), wal_dirs: wal_dirs_of(arguments) };
-        self.gathered.command_line(&doctor)
+        self.context.command_line(&doctor)
     }
 
+    /// Returns the command line that repeats the recovery on the paths in `arguments`, with a new
+    /// name for its output.
     fn recover_command(
         &self,
         arguments: &[GivenPath],
         restored_with_bump_flag: RestoredWithBumpFlag,
     ) -> String {
-        let Self { gathered, user_options, recovery, .. } = self;
+        let Self { context, user_options, recovery, .. } = self;
         // The caller may have written to the usual name just now.
-        let usual_name = gathered
+        let usual_name = context
             .recovery_source()
-            .map(|recovery_source| recovery_output_name(gathered, recovery_source))
+            .map(|recovery_source| recovery_output_name(context, recovery_source))
             .unwrap_or_default();
         let output_name = usual_name + SUFFIX_FOR_REPEATED_RECOVERY;
 
         let mut task = recover_task(
-            gathered,
+            context,
             user_options,
             restored_with_bump_flag,
             &output_name,
@@ -358,13 +372,13 @@ impl PossibleLossAdvisor<'_> {
             *paths = paths_of(arguments);
             *wal_dirs = wal_dirs_of(arguments);
         }
-        gathered.command_line(&task)
+        context.command_line(&task)
     }
 }
 
 /// Replaces an argument that contains one of `excluded_files` with the inputs that were taken from
 /// it, and a data dir that contains one with its `member` directory.
-fn replace_by_subpaths_avoiding(argument: &GivenPath, excluded_files: &[&str]) -> Vec<GivenPath> {
+fn narrow_argument(argument: &GivenPath, excluded_files: &[&str]) -> Vec<GivenPath> {
     if !contains_any_file(&argument.path, excluded_files) {
         return vec![argument.clone()];
     }
@@ -388,6 +402,7 @@ fn contains_any_file(dir: &Path, files: &[&str]) -> bool {
     files.iter().any(|file| Path::new(file).starts_with(dir))
 }
 
+/// Whether `input` is the only input that was taken from `argument`.
 fn is_argument_only_for(argument: &GivenPath, input: &Path) -> bool {
     argument.input_paths == [input]
 }

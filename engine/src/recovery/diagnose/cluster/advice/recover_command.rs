@@ -35,32 +35,31 @@ const ROOT_UID: u32 = 0;
 /// Returns the `recover` task for all inputs. It writes data dirs below `output_name`, owned like
 /// the old one, or for k3s and RKE2 a snapshot whose revision is raised by `new_cluster_bump`.
 pub(super) fn recover_task(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     user_options: &RecoverySettings,
     restored_with_bump_flag: RestoredWithBumpFlag,
     output_name: &str,
     new_cluster_bump: u64,
 ) -> Task {
-    let is_k3s_or_rke2 = KubernetesDistribution::detect(gathered.facts).is_some();
+    let is_k3s_or_rke2 = KubernetesDistribution::detect(context.facts).is_some();
     let manifest = user_options.node_launch.as_ref().map(|settings| settings.manifest.clone());
-    let left_for_user_to_fill_in = Some(None);
     let restored_with_bump = match restored_with_bump_flag {
         RestoredWithBumpFlag::AsUserTypedIt => user_options.restored_with_bump.map(Some),
-        RestoredWithBumpFlag::WithPlaceholder => left_for_user_to_fill_in,
+        RestoredWithBumpFlag::WithPlaceholder => Some(None),
     };
     // A command that writes data dirs chooses the bump itself.
     let bump_if_output_is_snapshot = is_k3s_or_rke2.then_some(new_cluster_bump);
-    let may_target_etcd_release_refuse_data =
-        gathered.recovery_source().is_some_and(|facts| facts.is_backup_file)
-            || gathered.facts.iter().any(needs_other_etcd_version);
+    let may_be_refused_by_release =
+        context.recovery_source().is_some_and(|facts| facts.is_backup_file)
+            || context.facts.iter().any(needs_other_etcd_version);
 
     Task::Recover {
-        paths: gathered.input_paths(),
-        wal_dirs: gathered.facts.iter().filter_map(wal_dir_argument).collect(),
+        paths: context.input_paths(),
+        wal_dirs: context.facts.iter().filter_map(wal_dir_argument).collect(),
         restored_with_bump,
         quota_bytes: user_options.quota_bytes,
         salvage: user_options.prefers_salvage,
-        owner: if is_k3s_or_rke2 { None } else { data_dir_owner_to_preserve(gathered) },
+        owner: if is_k3s_or_rke2 { None } else { data_dir_owner_to_preserve(context) },
         output: if is_k3s_or_rke2 {
             format!("{output_name}.db").into()
         } else {
@@ -68,7 +67,7 @@ pub(super) fn recover_task(
         },
         snapshot: bump_if_output_is_snapshot,
         manifest: if is_k3s_or_rke2 { None } else { manifest },
-        may_be_refused: may_target_etcd_release_refuse_data,
+        may_be_refused: may_be_refused_by_release,
         // By default, the command only writes its output. It does not install the data on the node.
         apply: false,
         others_stopped: false,
@@ -76,9 +75,10 @@ pub(super) fn recover_task(
     }
 }
 
-/// The user and group ids of the old data dir, for [`Task::Recover`].
-fn data_dir_owner_to_preserve(gathered: &Gathered<'_>) -> Option<(u32, u32)> {
-    let inputs = gathered.recovery_source().into_iter().chain(gathered.facts);
+/// Returns the user and group ids of the old data dir, for [`Task::Recover`]. Returns `None` unless
+/// this process runs as root and the dir belongs to another user.
+fn data_dir_owner_to_preserve(context: &Gathered<'_>) -> Option<(u32, u32)> {
+    let inputs = context.recovery_source().into_iter().chain(context.facts);
     let metadata = inputs
         .filter(|input| input.is_data_dir())
         .filter_map(|input| input.path.metadata().ok())
@@ -104,9 +104,9 @@ fn wal_dir_argument(input: &Facts) -> Option<PathBuf> {
 /// Returns the base name for the outputs of a recovery from `recovery_source`, as
 /// `recovered-REVISION-HASH`. The hash covers the cluster id, the last WAL entry and the revision,
 /// so the name is stable for the same data and differs from that of other recoveries.
-pub(super) fn recovery_output_name(gathered: &Gathered<'_>, recovery_source: &Facts) -> String {
+pub(super) fn recovery_output_name(context: &Gathered<'_>, recovery_source: &Facts) -> String {
     let mut hasher = SipHasher13::new();
-    let cluster = recovery_source.cluster.or(gathered.facts.iter().find_map(|input| input.cluster));
+    let cluster = recovery_source.cluster.or(context.facts.iter().find_map(|input| input.cluster));
     hasher.write_u64(cluster.map_or(0, |id| id.0));
     let log = recovery_source.log.as_ref();
     hasher.write_u64(log.map_or(0, |log| log.last().index));

@@ -12,27 +12,31 @@ use crate::{
     },
 };
 
+/// Reports what prevents a recovery, and warns if the recovered data exceeds the quota or rests on
+/// an assumption about an earlier restore.
 pub(super) fn findings_about_recovery(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Vec<Finding> {
     let chosen_path =
-        gathered.source.map(|recovery_source| gathered.path(recovery_source)).unwrap_or_default();
+        context.source.map(|recovery_source| context.path(recovery_source)).unwrap_or_default();
     let mut findings = Vec::new();
-    if let Some(obstacle) = &checked.obstacle {
-        findings.extend(obstacle_finding(gathered, obstacle, &chosen_path));
+    if let Some(obstacle) = &decision.obstacle {
+        findings.extend(obstacle_finding(context, obstacle, &chosen_path));
     }
 
-    if let Some(recovery) = &checked.recovery {
+    if let Some(recovery) = &decision.recovery {
         findings.extend(over_quota_finding(recovery));
-        findings.extend(unproven_restore_finding(checked, user_options, recovery, &chosen_path));
+        findings.extend(unproven_restore_finding(decision, user_options, recovery, &chosen_path));
     }
     findings
 }
 
+/// Returns the finding about an ambiguous restore, or about a store that is unexpectedly empty.
+/// Other obstacles get no finding here.
 fn obstacle_finding(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     obstacle: &RecoveryObstacle,
     chosen_path: &str,
 ) -> Option<Finding> {
@@ -40,12 +44,12 @@ fn obstacle_finding(
         RecoveryObstacle::AmbiguousRestore(restored_input, why) => {
             let message = format!(
                 "the WAL of {} was created by a restore and was not applied: {why}",
-                gathered.path(*restored_input)
+                context.path(*restored_input)
             );
             Some(Finding::damage(Code::RestoreUnknown, Place::File, message))
         }
         RecoveryObstacle::NoKeysWritten => {
-            let is_expected_to_be_empty = gathered.recovery_source()?.never_stored_data();
+            let is_expected_to_be_empty = context.recovery_source()?.never_stored_data();
             if is_expected_to_be_empty {
                 return None;
             }
@@ -61,6 +65,7 @@ fn obstacle_finding(
     }
 }
 
+/// Warns if the recovered db is too large for the quota even without its history.
 fn over_quota_finding(recovery: &Recovery) -> Option<Finding> {
     if recovery.fits_quota() {
         return None;
@@ -78,12 +83,12 @@ fn over_quota_finding(recovery: &Recovery) -> Option<Finding> {
 /// Warns if the WAL began with a restore whose backup or revision bump is unproven. A WAL does not
 /// record which backup was restored, and replaying it onto another one gives wrong data.
 fn unproven_restore_finding(
-    checked: &CheckedRecoveryDecision,
+    decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     recovery: &Recovery,
     chosen_path: &str,
 ) -> Option<Finding> {
-    let restore = checked.restore_origin?;
+    let restore = decision.restore_origin?;
     let is_backup_proven = restore.is_proven || user_options.is_restore_source_proven();
     if is_backup_proven && restore.bump_if_known.is_some() {
         return None;

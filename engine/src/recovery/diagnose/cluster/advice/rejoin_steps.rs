@@ -1,5 +1,5 @@
-//! The steps that bring single members back into a cluster that goes on without them. No file shows
-//! whether it does, so each step names its situation.
+//! The steps that bring single members back into a cluster that keeps running without them. No file
+//! shows whether it still runs, so each step has a condition.
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
@@ -17,8 +17,8 @@ use super::{
     returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
     step::{
-        Step, mark_as_fallback, replace_in_advice_for_unknown_node, replace_in_short_advice,
-        set_condition, step,
+        Step, mark_as_fallback, replace_for_unknown_node, replace_in_short_advice, set_condition,
+        step,
     },
     step_list::StepList,
     task::Task,
@@ -37,14 +37,15 @@ use crate::{
 
 const IF_OTHERS_RUN: &str = "only if the other members still run";
 
-/// The cluster, as the files last knew it.
+/// The cluster that stopped members may rejoin, with the last membership that the files show.
 pub(super) struct ClusterToRejoin<'r> {
-    gathered: &'r Gathered<'r>,
+    context: &'r Gathered<'r>,
     nodes: &'r ClusterNodes<'r>,
     roster: MemberRoster,
     membership: Conf,
 }
 
+/// Which stopped members can start on their data dirs, and which must be replaced.
 #[derive(Default)]
 struct RejoinPlan<'r> {
     dirs_to_start: Vec<&'r Facts>,
@@ -58,12 +59,12 @@ impl<'r> ClusterToRejoin<'r> {
     /// into it. `members_named_in_wals` are the members recorded in the WALs, which the dbs may not
     /// list.
     pub fn new(nodes: &'r ClusterNodes<'r>, members_named_in_wals: &[Member]) -> Self {
-        let gathered = nodes.gathered;
+        let context = nodes.context;
         Self {
-            gathered,
+            context,
             nodes,
-            roster: MemberRoster::with_wal_members(gathered, members_named_in_wals),
-            membership: gathered.membership(),
+            roster: MemberRoster::with_wal_members(context, members_named_in_wals),
+            membership: context.membership(),
         }
     }
 
@@ -72,7 +73,7 @@ impl<'r> ClusterToRejoin<'r> {
     /// its member must rejoin. A dir that counts as empty but still has something to save, such as
     /// a db received from a leader, is not.
     fn stopped_data_dirs(&self) -> impl Iterator<Item = ComparedInput<'r>> + use<'r> {
-        self.gathered.inputs().filter(|input| {
+        self.context.inputs().filter(|input| {
             let facts = input.facts;
             let is_stopped_data_dir = facts.is_data_dir() && !facts.running;
             let has_data = facts.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
@@ -87,7 +88,7 @@ impl<'r> ClusterToRejoin<'r> {
     /// inputs, or whose node has another cluster id. Those that are among the inputs, and so known
     /// to run, come first.
     fn possibly_running_voters(&self) -> Vec<MemberId> {
-        let never_joined = voters_with_other_cluster_id(self.gathered);
+        let never_joined = voters_with_other_cluster_id(self.context);
         let is_stopped =
             |id: MemberId| self.stopped_data_dirs().any(|dir| dir.facts.member == Some(id));
         let candidates = member_ids(&self.membership.voters)
@@ -95,11 +96,11 @@ impl<'r> ClusterToRejoin<'r> {
 
         let not_known_stopped = self.roster.sorted_by_name(candidates);
         let (among_inputs, unexamined): (Vec<_>, Vec<_>) =
-            not_known_stopped.into_iter().partition(|id| self.gathered.has_input_of(*id));
+            not_known_stopped.into_iter().partition(|id| self.context.has_input_of(*id));
         [among_inputs, unexamined].concat()
     }
 
-    /// Adds the steps that end the alarm NOSPACE of running members.
+    /// Adds the steps that clear the NOSPACE alarm through the voters that may be running.
     pub fn add_clear_nospace_steps(&self, steps: &mut Vec<Step>) {
         add_clear_nospace_steps(
             self.nodes,
@@ -112,15 +113,15 @@ impl<'r> ClusterToRejoin<'r> {
     /// without them: check for a leader, start the intact members, and replace the others. Adds
     /// nothing if the remaining voters cannot form a quorum or there is no member to bring back.
     /// Returns what the steps assume about the cluster.
-    pub fn add_rejoin_steps_if_others_may_have_quorum(&self, next: &mut StepList) -> OldCluster {
+    pub fn add_rejoin_steps(&self, next: &mut StepList) -> OldCluster {
         let mut running_voters = self.possibly_running_voters();
         if !self.may_have_quorum(&running_voters) {
-            return OldCluster::NoStepContinuesIt;
+            return OldCluster::NotContinued;
         }
         let plan = self.plan_rejoin();
         let has_member_to_bring_back = !plan.action_summaries.is_empty();
         if !has_member_to_bring_back {
-            return OldCluster::NoStepContinuesIt;
+            return OldCluster::NotContinued;
         }
 
         let etcdctl =
@@ -131,9 +132,9 @@ impl<'r> ClusterToRejoin<'r> {
             running_voters
                 .extend(data_dir.member.filter(|id| self.membership.voters.contains(&id.0)));
         }
-        let are_all_inputs_stopped = !self.gathered.has_running_member();
+        let are_all_inputs_stopped = !self.context.has_running_member();
         // `alarm disarm` ends every alarm, so it must wait until the corrupt member is known.
-        let would_disarm_corrupt_alarm = is_corrupt_alarm_active(self.gathered);
+        let would_disarm_corrupt_alarm = is_corrupt_alarm_active(self.context);
         if are_all_inputs_stopped && !would_disarm_corrupt_alarm {
             // With a running member, `should_clear_nospace_first` decides about these steps.
             add_clear_nospace_steps(
@@ -146,22 +147,22 @@ impl<'r> ClusterToRejoin<'r> {
         let has_only_leader_check = main_steps.len() == 1;
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
         if has_only_leader_check && let [damaged] = plan.dirs_to_replace.as_slice() {
-            replace_in_advice_for_unknown_node(
-                &mut main_steps,
-                self.replace_member_with_etcdsnap_steps(damaged),
-            );
+            replace_for_unknown_node(&mut main_steps, self.unknown_node_steps(damaged));
         }
         set_condition(&mut main_steps, IF_OTHERS_RUN);
 
         next.steps.extend(main_steps);
         next.steps.extend(self.steps_after_failed_start(plan.dirs_to_start, &etcdctl));
-        next.set_headline_unless_already_set([
+        next.set_headline_if_unset([
             "check whether the other members are running".to_owned(),
             joined_with_and(&plan.action_summaries),
         ]);
         OldCluster::MayBeRunning
     }
 
+    /// Whether enough voters may be running for a quorum, which is assumed if the voters are
+    /// unknown. A stopped dir without a member id is taken to belong to one of the
+    /// `possibly_running_voters`.
     fn may_have_quorum(&self, possibly_running_voters: &[MemberId]) -> bool {
         let unidentified_stopped_dirs =
             self.stopped_data_dirs().filter(|dir| dir.facts.member.is_none()).count();
@@ -169,12 +170,16 @@ impl<'r> ClusterToRejoin<'r> {
         self.are_voters_unknown() || running_count >= self.membership.majority()
     }
 
-    /// A server that bootstraps a cluster logs its members at once, so such dirs were to join one.
+    /// Whether no file lists a voter, and all stopped dirs are empty. A server that bootstraps a
+    /// cluster logs its members at once, so such dirs were meant to join an existing one.
     fn are_voters_unknown(&self) -> bool {
         self.membership.voters.is_empty()
             && self.stopped_data_dirs().all(|dir| dir.facts.is_wiped())
     }
 
+    /// Decides for each stopped data dir whether to start or to replace its member. A member is
+    /// started if it is current and its files need no change. A node that has rejoined already is
+    /// skipped.
     fn plan_rejoin(&self) -> RejoinPlan<'r> {
         let mut plan = RejoinPlan::default();
         for input in self.stopped_data_dirs() {
@@ -195,6 +200,7 @@ impl<'r> ClusterToRejoin<'r> {
         plan
     }
 
+    /// Returns the step that asks the other members whether they have a leader.
     fn leader_check_step(&self, etcdctl: &EtcdctlCommands) -> Step {
         let node_hint = if self.are_voters_unknown() {
             ". These files list no other members, so run etcdctl on another member's node"
@@ -211,9 +217,10 @@ impl<'r> ClusterToRejoin<'r> {
 
         let short_why = "check whether the other members have a leader (run on a cluster node). \
             If so, no data is lost";
-        self.nodes.use_etcdsnap_check_in_short_advice(status, short_why)
+        self.nodes.with_short_leader_check(status, short_why)
     }
 
+    /// Returns the fallback steps that replace the members of `data_dirs` if they fail to start.
     fn steps_after_failed_start(
         &self,
         mut data_dirs: Vec<&Facts>,
@@ -236,14 +243,14 @@ impl<'r> ClusterToRejoin<'r> {
     /// Returns the steps that replace the member of `damaged`, for a user who examined a copy of
     /// that dir. They use etcdsnap's rejoin command if that can do the job, and otherwise the
     /// command that lists the manual steps.
-    fn replace_member_with_etcdsnap_steps(&self, damaged: &Facts) -> Vec<Step> {
+    fn unknown_node_steps(&self, damaged: &Facts) -> Vec<Step> {
         let display_name = self.display_name(damaged);
         if self.join_method(damaged).works_with_rejoin_command(self.nodes) {
-            return self.nodes.rejoin_steps_with_manifest_placeholder(&display_name);
+            return self.nodes.check_and_rejoin_steps(&display_name);
         }
 
         let why = format!("replace {display_name} with a new member. This command lists the steps");
-        vec![step(why, self.gathered.command_line(&Task::ListManualSteps))]
+        vec![step(why, self.context.command_line(&Task::ListManualSteps))]
     }
 
     /// Adds optional steps that bring back each stopped member that was removed from the cluster,
@@ -257,12 +264,8 @@ impl<'r> ClusterToRejoin<'r> {
             }
 
             let name = self.display_name(dir.facts);
-            let none_joining_later = &[];
-            let mut join_steps = self.add_back_steps(
-                dir.facts,
-                none_joining_later,
-                &EtcdctlCommands::new(self.nodes, urls),
-            );
+            let mut join_steps =
+                self.add_back_steps(dir.facts, &[], &EtcdctlCommands::new(self.nodes, urls));
             set_condition(
                 &mut join_steps,
                 &format!("only if {name}, which was removed, should become a member again"),
@@ -320,7 +323,7 @@ impl<'r> ClusterToRejoin<'r> {
         let names = self.member_name_if_known(data_dir);
         self.nodes
             .start_step(&format!("{why}{}", self.nodes.static_pod_hint()), &names)
-            .replaced_in_short_advice_by([self.nodes.start_step_preferring_etcdsnap(&why, &names)])
+            .replaced_in_short_advice_by([self.nodes.short_start_step(&why, &names)])
     }
 
     /// Returns the name of the member of `data_dir` as a list of one, or an empty list if the
@@ -373,7 +376,7 @@ impl<'r> ClusterToRejoin<'r> {
         let list_command = etcdctl.line(&["member", "list"]);
 
         match data_dir.member {
-            _ if KubernetesDistribution::detect(self.gathered.facts).is_some() => step(
+            _ if KubernetesDistribution::detect(self.context.facts).is_some() => step(
                 format!("delete {display_name}'s Kubernetes node. This removes its etcd member"),
                 "kubectl delete node NAME",
             ),
@@ -406,7 +409,7 @@ impl<'r> ClusterToRejoin<'r> {
         etcdctl: &EtcdctlCommands,
     ) -> Vec<Step> {
         let display_name = self.display_name(data_dir);
-        if let Some(distribution) = KubernetesDistribution::detect(self.gathered.facts) {
+        if let Some(distribution) = KubernetesDistribution::detect(self.context.facts) {
             return vec![distribution.rejoin_step(&format!("on {display_name}'s node"))];
         }
 
@@ -425,11 +428,11 @@ impl<'r> ClusterToRejoin<'r> {
                     etcdctl,
                     member,
                     join_method,
-                    may_actual_member_list_differ: true,
+                    may_members_differ: true,
                 }
                 .steps(Some(data_dir), &members)
             }
-            None => self.add_back_unlisted_member_steps(data_dir, etcdctl),
+            None => self.add_back_unlisted_steps(data_dir, etcdctl),
         };
 
         if join_method.works_with_rejoin_command(self.nodes) {
@@ -449,15 +452,11 @@ impl<'r> ClusterToRejoin<'r> {
 
     /// Returns the steps that add back the member of `data_dir` when no input lists its name and
     /// peer URLs. They come from the node's settings, or are placeholders for the user to fill in.
-    fn add_back_unlisted_member_steps(
-        &self,
-        data_dir: &Facts,
-        etcdctl: &EtcdctlCommands,
-    ) -> Vec<Step> {
+    fn add_back_unlisted_steps(&self, data_dir: &Facts, etcdctl: &EtcdctlCommands) -> Vec<Step> {
         let display_name = self.display_name(data_dir);
         // With several dirs, the settings may be those of another one.
         let is_only_data_dir =
-            self.gathered.facts.iter().filter(|input| input.is_data_dir()).count() == 1;
+            self.context.facts.iter().filter(|input| input.is_data_dir()).count() == 1;
         let name_and_urls =
             match self.nodes.launch_settings {
                 Some(NodeLaunchSettings {

@@ -10,9 +10,7 @@ use super::{
     node_commands::ClusterNodes,
     returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
-    step::{
-        Step, replace_in_advice_for_unknown_node, replace_in_short_advice, set_condition, step,
-    },
+    step::{Step, replace_for_unknown_node, replace_in_short_advice, set_condition, step},
 };
 use crate::{
     base::ids::MemberId,
@@ -34,7 +32,7 @@ pub(super) fn add_replacement_steps(
     steps: &mut Vec<Step>,
 ) {
     let replacement = MemberReplacement::plan(nodes, quorum, intact);
-    if let Some(distribution) = KubernetesDistribution::detect(nodes.gathered.facts) {
+    if let Some(distribution) = KubernetesDistribution::detect(nodes.context.facts) {
         replacement.add_kubernetes_node_steps(&distribution, steps);
         return;
     }
@@ -44,20 +42,26 @@ pub(super) fn add_replacement_steps(
     replacement.add_join_steps(steps);
 }
 
-fn old_data_dir_of<'g>(gathered: &'g Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
-    gathered
+/// Returns the input that the node of member `id` uses as its data dir: the member's own, one that
+/// was set up with another cluster id, or a wiped one.
+fn old_data_dir_of<'g>(context: &'g Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+    context
         .data_dirs()
         .find(|dir| dir.member == Some(id))
-        .or_else(|| dir_with_other_cluster_id(gathered, id))
-        .or_else(|| gathered.wiped_dir_of(id))
+        .or_else(|| dir_with_other_cluster_id(context, id))
+        .or_else(|| context.wiped_dir_of(id))
 }
 
+/// Builds the steps that remove the unusable members from an intact quorum and add them back.
 struct MemberReplacement<'r> {
     nodes: &'r ClusterNodes<'r>,
     intact: &'r IntactMembers,
     roster: MemberRoster,
+    /// The voters that are not intact, including those that are not among the inputs.
     lost_voters: Vec<MemberId>,
+    /// The learners that are intact, or merely not among the inputs.
     kept_learners: Vec<MemberId>,
+    /// All other learners, which are replaced.
     damaged_learners: Vec<MemberId>,
     /// The client URLs of the intact voters.
     endpoints: Vec<String>,
@@ -65,20 +69,21 @@ struct MemberReplacement<'r> {
 }
 
 impl<'r> MemberReplacement<'r> {
+    /// Decides which members of `quorum` are replaced, and which learners are kept.
     fn plan(nodes: &'r ClusterNodes<'r>, quorum: &Quorum, intact: &'r IntactMembers) -> Self {
-        let gathered = nodes.gathered;
-        let roster = MemberRoster::new(gathered);
+        let context = nodes.context;
+        let roster = MemberRoster::new(context);
         let lost_voters = roster.sorted_by_name(
             member_ids(&quorum.conf.voters).filter(|id| !intact.voters.contains(id)),
         );
 
         let is_merely_absent = |id: &MemberId| {
-            old_data_dir_of(gathered, *id).is_none() && !intact.excluded_as_diverged.contains(id)
+            old_data_dir_of(context, *id).is_none() && !intact.excluded_as_diverged.contains(id)
         };
         let (kept_learners, damaged_learners) = member_ids(&quorum.conf.learners)
             .partition(|id| intact.learners.contains(id) || is_merely_absent(id));
 
-        let endpoints = intact.client_urls(gathered).concat();
+        let endpoints = intact.client_urls(context).concat();
         let etcdctl = EtcdctlCommands::new(nodes, &endpoints);
         Self {
             nodes,
@@ -92,7 +97,8 @@ impl<'r> MemberReplacement<'r> {
         }
     }
 
-    /// etcd allows only one learner by default.
+    /// Lets a voter join as a learner first, unless a learner is kept. etcd allows only one learner
+    /// by default.
     fn join_method_for_voters(&self) -> JoinMethod {
         let is_learner_slot_free = self.kept_learners.is_empty();
         if is_learner_slot_free { JoinMethod::LearnerThenVoter } else { JoinMethod::Voter }
@@ -103,10 +109,12 @@ impl<'r> MemberReplacement<'r> {
             self.intact,
             &self.roster,
             id,
-            old_data_dir_of(self.nodes.gathered, id),
+            old_data_dir_of(self.nodes.context, id),
         )
     }
 
+    /// Adds the steps that replace each lost voter under k3s or RKE2: delete its Kubernetes node,
+    /// and let its server rejoin.
     fn add_kubernetes_node_steps(
         &self,
         distribution: &KubernetesDistribution,
@@ -120,11 +128,12 @@ impl<'r> MemberReplacement<'r> {
             );
             let delete_node = step(why, "kubectl delete node NAME");
             let rejoin = distribution.rejoin_step(&format!("on {display_name}'s node"));
-            self.when_to_replace(id)
-                .append_steps_with_this_condition(vec![delete_node, rejoin], steps);
+            self.when_to_replace(id).append_steps(vec![delete_node, rejoin], steps);
         }
     }
 
+    /// Adds a `member remove` step for each member to replace. The shorter versions of the advice
+    /// omit it if there is only one, and etcdsnap's rejoin command removes it.
     fn add_removal_steps(&self, steps: &mut Vec<Step>) {
         let Self { nodes, intact, roster, etcdctl, .. } = self;
         let replaces_only_one_known_voter = self.damaged_learners.is_empty()
@@ -139,7 +148,7 @@ impl<'r> MemberReplacement<'r> {
                 WhenToReplace::Always(fault) => format!(", because {fault}"),
             };
             let diverged_in_running_cluster = intact.excluded_as_diverged.contains(id)
-                && !intact.has_stopped_member(nodes.gathered);
+                && !intact.has_stopped_member(nodes.context);
             let timing = if diverged_in_running_cluster {
                 ""
             } else {
@@ -155,12 +164,14 @@ impl<'r> MemberReplacement<'r> {
                 step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
             if is_removed_by_rejoin_command {
                 removal = removal.omitted_from_short_advice();
-                replace_in_advice_for_unknown_node(std::slice::from_mut(&mut removal), Vec::new());
+                replace_for_unknown_node(std::slice::from_mut(&mut removal), Vec::new());
             }
-            when_to_replace.append_steps_with_this_condition(vec![removal], steps);
+            when_to_replace.append_steps(vec![removal], steps);
         }
     }
 
+    /// Adds the steps that add the removed members back one at a time, voters first. A member whose
+    /// peer URLs are unknown is skipped.
     fn add_join_steps(&self, steps: &mut Vec<Step>) {
         let voters = self.lost_voters.iter().map(|id| (*id, self.join_method_for_voters()));
         let learners = self.damaged_learners.iter().map(|id| (*id, JoinMethod::Learner));
@@ -170,10 +181,13 @@ impl<'r> MemberReplacement<'r> {
             let Some(member) = self.roster.member(id) else { continue };
             members_so_far.push(id);
             let join_steps = self.join_steps(member, join_method, &members_so_far);
-            self.when_to_replace(id).append_steps_with_this_condition(join_steps, steps);
+            self.when_to_replace(id).append_steps(join_steps, steps);
         }
     }
 
+    /// Returns the steps that add `member` back. `members_after_join` become its
+    /// `--initial-cluster`. The shorter versions of the advice use etcdsnap's rejoin command
+    /// instead, where that works.
     fn join_steps(
         &self,
         member: &Member,
@@ -183,20 +197,20 @@ impl<'r> MemberReplacement<'r> {
         let Self { nodes, intact, roster, etcdctl, .. } = self;
         let id = member.id;
         let display_name = roster.display_name(id);
-        let old_dir = old_data_dir_of(nodes.gathered, id);
+        let old_dir = old_data_dir_of(nodes.context, id);
 
         let mut steps = Vec::new();
         if old_dir.is_none() && intact.excluded_as_diverged.contains(&id) {
             steps.push(move_unknown_dir_away_step(&display_name));
         }
 
-        let user_may_skip_removing_other_voters = self.lost_voters.len() > 1;
+        let may_skip_other_removals = self.lost_voters.len() > 1;
         let returning = ReturningMember {
             roster,
             etcdctl,
             member,
             join_method,
-            may_actual_member_list_differ: user_may_skip_removing_other_voters,
+            may_members_differ: may_skip_other_removals,
         };
         steps.extend(
             returning.steps(old_dir, &roster.sorted_by_name(members_after_join.iter().copied())),
@@ -211,9 +225,8 @@ impl<'r> MemberReplacement<'r> {
             );
             replace_in_short_advice(&mut steps, vec![rejoin]);
 
-            let rejoin =
-                nodes.rejoin_step_with_manifest_placeholder(&display_name, self.endpoints.first());
-            replace_in_advice_for_unknown_node(&mut steps, vec![rejoin]);
+            let rejoin = nodes.placeholder_rejoin_step(&display_name, self.endpoints.first());
+            replace_for_unknown_node(&mut steps, vec![rejoin]);
         }
         steps
     }
@@ -263,7 +276,8 @@ impl WhenToReplace {
         }
     }
 
-    fn append_steps_with_this_condition(&self, mut replacement: Vec<Step>, steps: &mut Vec<Step>) {
+    /// Appends the `replacement` steps to `steps`, with the condition if there is one.
+    fn append_steps(&self, mut replacement: Vec<Step>, steps: &mut Vec<Step>) {
         if let Self::OnlyIf(situation) = self {
             set_condition(&mut replacement, situation);
         }

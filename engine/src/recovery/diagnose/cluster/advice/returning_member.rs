@@ -30,7 +30,7 @@ impl JoinMethod {
     /// Returns whether etcdsnap's rejoin command can add a member in this way. It always adds a
     /// learner and promotes it, and it must be able to stop and start etcd on the node.
     pub fn works_with_rejoin_command(self, nodes: &ClusterNodes<'_>) -> bool {
-        self == Self::LearnerThenVoter && nodes.supports_etcdsnap_node_commands()
+        self == Self::LearnerThenVoter && nodes.supports_node_commands()
     }
 }
 
@@ -41,7 +41,7 @@ pub(super) struct ReturningMember<'r> {
     pub member: &'r Member,
     pub join_method: JoinMethod,
     /// Whether the running cluster may have other members than the advice assumes.
-    pub may_actual_member_list_differ: bool,
+    pub may_members_differ: bool,
 }
 
 impl ReturningMember<'_> {
@@ -60,6 +60,8 @@ impl ReturningMember<'_> {
         steps
     }
 
+    /// Returns the `member add` step, which adds the member as a learner unless it joins as a
+    /// voter.
     fn member_add_step(&self, display_name: &str) -> Step {
         let Self { roster, etcdctl, member, join_method, .. } = self;
         let name = roster.name(member.id);
@@ -81,6 +83,8 @@ impl ReturningMember<'_> {
         step(why, with_retries(&etcdctl.line(&arguments)))
     }
 
+    /// Returns the step that starts the added member with an empty data dir, at the path of
+    /// `old_dir` or else at etcd's default. `members` become its `--initial-cluster`.
     fn start_without_data_step(
         &self,
         display_name: &str,
@@ -96,11 +100,10 @@ impl ReturningMember<'_> {
         let all_members: Vec<Member> = roster.members_with_unique_names().collect();
         let initial_cluster = roster.initial_cluster(members);
         let start_command = Start::new(&nodes, &all_members, &initial_cluster);
-        let separate_wal_dir = None;
-        let arguments =
-            start_command.words(&roster.node(member), &data_dir, separate_wal_dir, None);
+        let wal_dir = None;
+        let arguments = start_command.words(&roster.node(member), &data_dir, wal_dir, None);
 
-        let membership_hint = if self.may_actual_member_list_differ {
+        let membership_hint = if self.may_members_differ {
             ". For --initial-cluster, use what `member add` printed"
         } else {
             ""

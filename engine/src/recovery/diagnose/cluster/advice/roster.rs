@@ -46,28 +46,27 @@ pub(crate) struct NewClusterMembers {
 
 impl MemberRoster {
     /// Collects the names and URLs of all members that the inputs' dbs list.
-    pub(crate) fn new(gathered: &Gathered<'_>) -> Self {
-        let members_listed_only_in_wals = &[];
-        Self::with_wal_members(gathered, members_listed_only_in_wals)
+    pub(crate) fn new(context: &Gathered<'_>) -> Self {
+        Self::with_wal_members(context, &[])
     }
 
     /// Collects the names and URLs of all members for use in command lines. The chosen input takes
     /// precedence, other inputs fill in what it lacks, and `members_named_in_wals` adds members
     /// that only a WAL names. Names and URLs that cannot be used in a command are dropped.
     pub(super) fn with_wal_members(
-        gathered: &Gathered<'_>,
+        context: &Gathered<'_>,
         members_named_in_wals: &[Member],
     ) -> Self {
-        let mut members = merge_members_of_dbs(gathered);
+        let mut members = merge_members_of_dbs(context);
         for member in members_named_in_wals {
             members.entry(member.id).or_insert_with(|| member.clone());
         }
 
         members.values_mut().for_each(drop_unusable_name_and_urls);
-        drop_urls_too_long_for_command_line(&mut members);
+        drop_oversized_url_lists(&mut members);
 
         let (names, duplicate_names) =
-            assign_unique_names(&without_former_members_whose_name_is_reused(gathered, &members));
+            assign_unique_names(&without_superseded_members(context, &members));
         Self { members, names, duplicate_names }
     }
 
@@ -88,6 +87,7 @@ impl MemberRoster {
         Node { id: member.id, name: self.name(member.id), peer_urls: member.peer_urls.clone() }
     }
 
+    /// Returns the nodes of the members `ids`, without those whose peer URLs are unknown.
     pub(super) fn nodes_of(&self, ids: &[MemberId]) -> Vec<Node> {
         ids.iter().filter_map(|id| self.member(*id)).map(|member| self.node(member)).collect()
     }
@@ -129,11 +129,11 @@ impl MemberRoster {
     /// which of them vote, and which are known to have run.
     pub(crate) fn collect_old_membership(
         &self,
-        gathered: &Gathered<'_>,
-        checked: &CheckedRecoveryDecision,
+        context: &Gathered<'_>,
+        decision: &CheckedRecoveryDecision,
     ) -> OldMembership {
-        let voters_in_wal = self.voters_from_wal_if_reliable(gathered, checked);
-        let db_members = gathered
+        let voters_in_wal = self.reliable_wal_voters(context, decision);
+        let db_members = context
             .recovery_source_state()
             .into_iter()
             .flat_map(|state| &state.members)
@@ -142,35 +142,39 @@ impl MemberRoster {
         let ids = voters_in_wal.iter().copied().chain(only_in_db);
         let members = ids.filter_map(|id| self.member(id).cloned()).collect();
 
-        let mut old_membership = OldMembership::of_db(members, &checked.meta);
+        let mut old_membership = OldMembership::of_db(members, &decision.meta);
         if !voters_in_wal.is_empty() {
             old_membership.voters = Some(voters_in_wal.iter().map(|id| id.0).collect());
         }
+
         let known_to_have_run = &mut old_membership.members_known_to_have_run;
-        known_to_have_run.extend(gathered.facts.iter().filter_map(|input| input.member));
-        for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
+        known_to_have_run.extend(context.facts.iter().filter_map(|input| input.member));
+        for wal in context.facts.iter().filter_map(|input| input.log.as_ref()) {
             let proposers = voters_in_wal.iter().filter(|id| has_proposed_entry(wal, **id));
             old_membership.members_known_to_have_run.extend(proposers);
             // A starting member proposes its name and URLs, after the entry that added it.
-            old_membership
-                .members_whose_start_would_be_in_wal
-                .extend(voters_added_by_last_conf_change(wal));
+            old_membership.members_whose_start_would_be_in_wal.extend(last_added_voters(wal));
         }
         old_membership
     }
 
-    fn voters_from_wal_if_reliable(
+    /// Returns the voters that the newest WAL shows and whose peer URLs are known, sorted by name.
+    /// The list is empty if no WAL shows them, or if the member list in the db is the better
+    /// source.
+    fn reliable_wal_voters(
         &self,
-        gathered: &Gathered<'_>,
-        checked: &CheckedRecoveryDecision,
+        context: &Gathered<'_>,
+        decision: &CheckedRecoveryDecision,
     ) -> Vec<MemberId> {
-        let Some(quorum) = gathered.quorum() else { return Vec::new() };
-        // Each damaged WAL shows the voters only up to its first gap.
-        let is_db_complete_despite_wal_gaps = checked.recovery.as_ref().is_some_and(|recovery| {
-            let is_merged_from_damaged_copies = recovery.is_joined();
-            is_merged_from_damaged_copies && recovery.holes.is_empty()
-        });
-        if is_db_complete_despite_wal_gaps {
+        let Some(quorum) = context.quorum() else { return Vec::new() };
+
+        // Each damaged WAL shows the voters only up to its first gap, but a joined db without holes
+        // is complete.
+        let is_joined_without_holes = decision
+            .recovery
+            .as_ref()
+            .is_some_and(|recovery| recovery.is_joined() && recovery.holes.is_empty());
+        if is_joined_without_holes {
             return Vec::new();
         }
 
@@ -180,12 +184,12 @@ impl MemberRoster {
     /// Decides which members a recovered cluster has. Returns the names and URLs to use in its
     /// commands, and the ids of those members.
     pub(crate) fn decide_new_cluster_members(
-        gathered: &Gathered<'_>,
-        checked: &CheckedRecoveryDecision,
+        context: &Gathered<'_>,
+        decision: &CheckedRecoveryDecision,
     ) -> NewClusterMembers {
-        let mut roster = Self::new(gathered);
+        let mut roster = Self::new(context);
         let new_membership =
-            roster.collect_old_membership(gathered, checked).default_new_membership();
+            roster.collect_old_membership(context, decision).default_new_membership();
         let voters: Vec<MemberId> = new_membership.members.iter().map(|member| member.id).collect();
 
         // A former member must not take the name of its successor.
@@ -218,10 +222,12 @@ impl MemberRoster {
     }
 }
 
-fn merge_members_of_dbs(gathered: &Gathered<'_>) -> BTreeMap<MemberId, Member> {
+/// Merges the member lists of all dbs. The recovery source comes first, and each later db only adds
+/// members and fills in empty names and URLs.
+fn merge_members_of_dbs(context: &Gathered<'_>) -> BTreeMap<MemberId, Member> {
     let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
-    let recovery_source = gathered.recovery_source().into_iter();
-    for state in recovery_source.chain(gathered.facts).filter_map(|input| input.state.as_ref()) {
+    let recovery_source = context.recovery_source().into_iter();
+    for state in recovery_source.chain(context.facts).filter_map(|input| input.state.as_ref()) {
         for member in &state.members {
             let merged_member = members.entry(member.id).or_insert_with(|| member.clone());
             // A db only contains a member's name and client URLs after the member has started.
@@ -247,9 +253,10 @@ fn drop_unusable_name_and_urls(member: &mut Member) {
     member.client_urls.retain(|url| url.len() <= MAX_URL_BYTES);
 }
 
-/// Each member's command line contains all members. A command that is too long cannot be run and
-/// would only use memory.
-fn drop_urls_too_long_for_command_line(members: &mut BTreeMap<MemberId, Member>) {
+/// Clears the URL lists that do not fit into one command-line argument, and all peer URLs if there
+/// are too many members. Each member's command line contains all members, and a command that is too
+/// long cannot be run and would only use memory.
+fn drop_oversized_url_lists(members: &mut BTreeMap<MemberId, Member>) {
     let initial_cluster_length =
         |member: &Member| joined_length(&member.peer_urls, member.name.len() + "=".len());
     let has_too_many_members = members.len() > MAX_MEMBERS;
@@ -266,13 +273,16 @@ fn drop_urls_too_long_for_command_line(members: &mut BTreeMap<MemberId, Member>)
     }
 }
 
-/// etcd begins each request id with the low 16 bits of the proposer's member id.
+/// Whether `wal` has a request that `member` proposed. etcd begins each request id with the low 16
+/// bits of the proposer's member id.
 fn has_proposed_entry(wal: &LogFacts, member: MemberId) -> bool {
     let request_id_prefix = member.0 as u16;
     wal.proposers.contains_key(&request_id_prefix)
 }
 
-fn voters_added_by_last_conf_change(wal: &LogFacts) -> Vec<MemberId> {
+/// Returns the voters that were neither voters nor learners before the last membership change in
+/// `wal`.
+fn last_added_voters(wal: &LogFacts) -> Vec<MemberId> {
     let Some(change) = wal.last_membership_change.as_ref() else { return Vec::new() };
     let was_member_before = |id: &MemberId| {
         change.before.voters.contains(&id.0) || change.before.learners.contains(&id.0)
@@ -282,11 +292,11 @@ fn voters_added_by_last_conf_change(wal: &LogFacts) -> Vec<MemberId> {
 
 /// Returns `members` without the former members whose name a current member has. An old backup
 /// still lists them, and they would make the name of their successor look ambiguous.
-fn without_former_members_whose_name_is_reused(
-    gathered: &Gathered<'_>,
+fn without_superseded_members(
+    context: &Gathered<'_>,
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {
-    let membership = gathered.membership();
+    let membership = context.membership();
     let current_ids =
         set_of(membership.voters.iter().chain(&membership.learners).map(|id| MemberId(*id)));
     let current_names = set_of(current_ids.iter().filter_map(|id| Some(&members.get(id)?.name)));

@@ -14,16 +14,17 @@ use super::{
 };
 use crate::{base::finding::Code, recovery::diagnose::cluster::comparison::facts::Facts};
 
+/// Adds a step that takes a snapshot of each running member. If several run and form a quorum, a
+/// health check comes first, and only one of them is saved.
 pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut StepList) {
-    let mut running_members = running_members_worth_saving(nodes.gathered);
-    if form_quorum(nodes.gathered, &running_members) && running_members.len() > 1 {
+    let mut running_members = members_worth_saving(nodes.context);
+    if are_quorum(nodes.context, &running_members) && running_members.len() > 1 {
         next.add_with_headline(
             "check whether the members are healthy",
             [health_check_step(nodes, &running_members)],
         );
         // The snapshot of one member is enough if all of them have the same data.
-        let snapshots_needed_of_healthy_cluster = 1;
-        running_members.truncate(snapshots_needed_of_healthy_cluster);
+        running_members.truncate(1);
     }
 
     let snapshot_steps = running_members.iter().map(|member| member_snapshot_step(nodes, member));
@@ -33,9 +34,9 @@ pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut Step
     );
 }
 
-/// What etcd has bootstrapped on a wiped dir is not worth a snapshot if another input may have the
-/// data.
-fn running_members_worth_saving<'g>(gathered: &Gathered<'g>) -> Vec<&'g Facts> {
+/// Returns the data dirs of the running members. A new cluster that etcd has bootstrapped on a
+/// wiped dir is left out if another input may have the old data.
+fn members_worth_saving<'g>(context: &Gathered<'g>) -> Vec<&'g Facts> {
     const EMPTY_STORE_REVISION: i64 = 1;
 
     let is_new_cluster = |input: &Facts| {
@@ -43,22 +44,24 @@ fn running_members_worth_saving<'g>(gathered: &Gathered<'g>) -> Vec<&'g Facts> {
             || input.state.as_ref().is_some_and(|state| state.revision <= EMPTY_STORE_REVISION)
     };
     let has_older_data =
-        gathered.facts.iter().any(|input| !is_new_cluster(input) && !input.never_stored_data());
+        context.facts.iter().any(|input| !is_new_cluster(input) && !input.never_stored_data());
 
-    let mut running: Vec<&Facts> = gathered.facts.iter().filter(|input| input.running).collect();
+    let mut running: Vec<&Facts> = context.facts.iter().filter(|input| input.running).collect();
     if has_older_data {
         running.retain(|input| !is_new_cluster(input));
     }
     running
 }
 
-fn form_quorum(gathered: &Gathered<'_>, data_dirs: &[&Facts]) -> bool {
-    let Some(quorum) = gathered.quorum() else { return false };
+/// Whether enough of `data_dirs` belong to voters to form a quorum.
+fn are_quorum(context: &Gathered<'_>, data_dirs: &[&Facts]) -> bool {
+    let Some(quorum) = context.quorum() else { return false };
     let ids = data_dirs.iter().filter_map(|dir| dir.member);
     let voter_count = ids.filter(|id| quorum.conf.voters.contains(&id.0)).count();
     voter_count >= quorum.conf.majority()
 }
 
+/// Returns the client URLs that the db of `data_dir` lists for its own member.
 fn client_urls_of(data_dir: &Facts) -> Vec<String> {
     let members = data_dir.state.iter().flat_map(|state| &state.members);
     members
@@ -67,15 +70,16 @@ fn client_urls_of(data_dir: &Facts) -> Vec<String> {
         .collect()
 }
 
+/// Returns the step that checks the health of `running_members`, which form a quorum.
 fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> Step {
-    let gathered = nodes.gathered;
+    let context = nodes.context;
     let endpoints: Vec<String> = running_members.iter().copied().flat_map(client_urls_of).collect();
     let etcdctl = EtcdctlCommands::new(nodes, &endpoints);
 
     let follow_up = if running_members.iter().any(|member| member.db_contradicts_wal()) {
         "A member whose db differs from its WAL must be replaced even if it is reported as \
          healthy"
-    } else if gathered.wiped_voter_count() > 0 {
+    } else if context.wiped_voter_count() > 0 {
         "Keep them running while you replace each member that has lost its data"
     } else {
         "If so, no recovery is required"
@@ -89,12 +93,13 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
 
     let short_why = "check whether the running members have a leader. Enough are running to \
         form a quorum";
-    nodes.use_etcdsnap_check_in_short_advice(health_check, short_why)
+    nodes.with_short_leader_check(health_check, short_why)
 }
 
+/// Returns the step that saves a snapshot of the running member that uses `data_dir`.
 pub(super) fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
     let name_suffix = data_dir.name().map(|name| format!("-{name}")).unwrap_or_default();
-    let output = format!("{}{name_suffix}.db", recovery_output_name(nodes.gathered, data_dir));
+    let output = format!("{}{name_suffix}.db", recovery_output_name(nodes.context, data_dir));
 
     let path = data_dir.path.display();
     let why = format!(
@@ -104,8 +109,9 @@ pub(super) fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -
     save_snapshot_step(nodes, &client_urls_of(data_dir), &why, Path::new(&output))
 }
 
-/// The step uses etcdsnap if the node's settings are known. Otherwise it uses etcdctl, and only the
-/// short advice uses etcdsnap.
+/// Returns the step that saves a snapshot from the first of `client_urls` as `output`. It uses
+/// etcdsnap if the node's settings are known. Otherwise it uses etcdctl, and only the short advice
+/// uses etcdsnap.
 pub(super) fn save_snapshot_step(
     nodes: &ClusterNodes<'_>,
     client_urls: &[String],
@@ -116,13 +122,14 @@ pub(super) fn save_snapshot_step(
     let single_endpoint = client_urls.get(..1).unwrap_or_default();
     let etcdctl = EtcdctlCommands::new(nodes, single_endpoint);
     let etcdsnap_command =
-        nodes.gathered.command_line(&Task::SaveRunning { output: output.to_owned() });
+        nodes.context.command_line(&Task::SaveRunning { output: output.to_owned() });
     let etcdsnap_step = step(
         format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
         etcdctl.with_environment(&etcdsnap_command),
     );
-    let is_for_node_that_may_lack_etcdctl = nodes.is_unit_or_manifest_known();
-    if is_for_node_that_may_lack_etcdctl {
+
+    let may_lack_etcdctl = nodes.has_launch_settings();
+    if may_lack_etcdctl {
         return etcdsnap_step;
     }
 

@@ -21,12 +21,12 @@ const IF_NO_OTHER_COPY: &str =
 /// `None` if there is nothing to salvage. Its condition tells the user when to prefer it to a
 /// consistent recovery or another copy.
 pub(super) fn salvage_step(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
-    let Some(salvage) = &checked.newer_recovery_with_missing_data else {
-        return salvage_db_without_wal_step(gathered, user_options);
+    let Some(salvage) = &decision.newer_recovery_with_missing_data else {
+        return salvage_db_without_wal_step(context, user_options);
     };
 
     let unverified = match salvage.doubtful_keys.len() {
@@ -42,14 +42,9 @@ pub(super) fn salvage_step(
         key_count_clause(salvage),
     );
     let output_name = format!("salvaged-{}", salvage.revision);
-    let command = recover_command_with_salvage_flag(
-        gathered,
-        user_options,
-        &output_name,
-        salvage.bump_revision,
-    );
+    let command = salvage_command(context, user_options, &output_name, salvage.bump_revision);
 
-    let only_if = if checked.recovery.is_some() {
+    let only_if = if decision.recovery.is_some() {
         "only if you need newer data than the recovery above provides, even if that data is \
          inconsistent"
     } else {
@@ -57,20 +52,20 @@ pub(super) fn salvage_step(
     };
     let mut step = step_with_loss_warning(why, command);
     step.writes_salvage = true;
-    Some(with_condition(step, &format!("{only_if}{}", quorum_lost_clause(gathered))))
+    Some(with_condition(step, &format!("{only_if}{}", quorum_lost_clause(context))))
 }
 
 /// Returns the salvage step if the only input is a data dir whose db opens but is damaged,
 /// and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
 /// pieced together on request, so the step cannot name a revision.
 fn salvage_db_without_wal_step(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
-    let [input] = gathered.facts else { return None };
+    let [input] = context.facts else { return None };
     let has_no_wal_to_identify_member = input.is_data_dir() && input.member.is_none();
     let cannot_open_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::BigEndian]
-        .map(|it| input.has(it));
+        .map(|code| input.has(code));
     let has_readable_pages =
         input.verdict() == Some(Verdict::SalvageOnly) && !cannot_open_db.contains(&true);
     if !(has_no_wal_to_identify_member && has_readable_pages) {
@@ -79,25 +74,24 @@ fn salvage_db_without_wal_step(
 
     let why = "salvage the readable data for a new cluster. Unlike `salvage`, this command keeps \
         the member list and bumps the revision";
-    let output_name = "salvaged";
-    let command =
-        recover_command_with_salvage_flag(gathered, user_options, output_name, MIN_REVISION_BUMP);
+    let command = salvage_command(context, user_options, "salvaged", MIN_REVISION_BUMP);
     Some(with_condition(step(why, command), IF_NO_OTHER_COPY))
 }
 
-fn recover_command_with_salvage_flag(
-    gathered: &Gathered<'_>,
+/// Returns the `recover` command line that writes the newest data although parts of it are missing.
+fn salvage_command(
+    context: &Gathered<'_>,
     user_options: &RecoverySettings,
     output_name: &str,
     new_cluster_bump: u64,
 ) -> String {
     let with_salvage = RecoverySettings { prefers_salvage: true, ..user_options.clone() };
     let task = recover_task(
-        gathered,
+        context,
         &with_salvage,
         RestoredWithBumpFlag::AsUserTypedIt,
         output_name,
         new_cluster_bump,
     );
-    gathered.command_line(&task)
+    context.command_line(&task)
 }

@@ -36,9 +36,9 @@ use crate::{
 };
 
 /// Returns the summary that names the split members, or `None` if there are none.
-pub(super) fn summarize_split_members(gathered: &Gathered<'_>) -> Option<String> {
-    let cluster = ClusterWithQuorum::find(gathered)?;
-    let view = cluster.view(gathered);
+pub(super) fn summarize_split_members(context: &Gathered<'_>) -> Option<String> {
+    let cluster = ClusterWithQuorum::find(context)?;
+    let view = cluster.view(context);
     let split_ids = cluster.split_member_ids();
     let intact = IntactMembers::new(&view, view.quorum()?, &split_ids);
 
@@ -58,16 +58,16 @@ pub(super) fn summarize_split_members(gathered: &Gathered<'_>) -> Option<String>
 /// no split member, or if the quorum's data is not a state that the user could choose.
 pub(super) fn plan_split_member_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedRecoveryDecision,
+    decision: &CheckedRecoveryDecision,
     cluster_checks: &[Step],
 ) -> Option<StepList> {
-    let gathered = nodes.gathered;
-    let cluster = ClusterWithQuorum::find(gathered)?;
-    let choice = checked
+    let context = nodes.context;
+    let cluster = ClusterWithQuorum::find(context)?;
+    let choice = decision
         .recoveries_to_choose_from
         .iter()
         .find(|choice| cluster.inputs.contains(&choice.input_with_last_entry))?;
-    let view = cluster.view(gathered);
+    let view = cluster.view(context);
     if is_corrupt_alarm_active(&view) {
         return None;
     }
@@ -80,7 +80,7 @@ pub(super) fn plan_split_member_steps(
         cluster.split_members.iter().map(|member| save_step(nodes, member.dir)),
     );
 
-    // The ledger keeps the start steps from saying that no data is lost.
+    // The start steps get the losses of this choice, so that they do not say that no data is lost.
     let recovery = Recovery { ledger: choice.ledger.clone(), ..Recovery::default() };
     let with_losses =
         CheckedRecoveryDecision { recovery: Some(recovery), ..CheckedRecoveryDecision::default() };
@@ -94,13 +94,13 @@ pub(super) fn plan_split_member_steps(
 
     let mut checks = cluster_checks.to_vec();
     set_condition(&mut checks, "only if you want to keep other data, or are unsure");
-    if checked.obstacle.is_none() && cluster.loses_only_accidental_clusters(choice) {
+    if decision.obstacle.is_none() && cluster.loses_only_accidental_clusters(choice) {
         mark_as_fallback(&mut checks, "you want to keep the data of the other cluster");
         next.headline_actions.extend(start_summaries);
         next.headline_actions.push(format!("rejoin {split_names}"));
     } else {
         // The steps for a voter that is not among the inputs keep their own condition.
-        let only_if = cluster.rejoin_condition(gathered);
+        let only_if = cluster.rejoin_condition(context);
         for unconditional_steps in rejoin.split_mut(|step| step.only_if.is_some()) {
             set_condition(unconditional_steps, &only_if);
         }
@@ -112,17 +112,18 @@ pub(super) fn plan_split_member_steps(
     Some(next)
 }
 
+/// Returns the step that saves the data of the split member in `dir`, whether or not it is running.
 fn save_step(nodes: &ClusterNodes<'_>, dir: &Facts) -> Step {
     if dir.running {
         return member_snapshot_step(nodes, dir);
     }
 
-    let output = format!("{}.db", recovery_output_name(nodes.gathered, dir));
+    let output = format!("{}.db", recovery_output_name(nodes.context, dir));
     let why = format!(
         "save the data of {} as a snapshot. A rejoin does not copy its writes to the other members",
         dir.path.display()
     );
-    step(why, nodes.gathered.command_line(&save_stopped_member_task(dir, output.into())))
+    step(why, nodes.context.command_line(&save_stopped_member_task(dir, output.into())))
 }
 
 /// A cluster that has quorum among the inputs, and at least one split member.
@@ -131,7 +132,9 @@ struct ClusterWithQuorum<'g> {
     /// The facts of all inputs, with those outside this cluster blanked. The dir of a split member
     /// has the id of its voter, so that the steps which replace that voter move this dir away.
     facts: Vec<Facts>,
+    /// The comparison of the logs of this cluster alone.
     survey: Survey,
+    /// The member of this cluster that raft's rules prefer, and how the other logs relate to it.
     baseline: Baseline,
     split_members: Vec<SplitMember<'g>>,
 }
@@ -139,12 +142,16 @@ struct ClusterWithQuorum<'g> {
 impl<'g> ClusterWithQuorum<'g> {
     /// Returns `None` unless the inputs belong to several clusters, of which exactly one has quorum
     /// and split members.
-    fn find(gathered: &Gathered<'g>) -> Option<Self> {
-        let Kinship::Clusters(clusters) = gathered.survey.kinship() else { return None };
-        only_item(clusters.iter().filter_map(|(_, inputs)| Self::of(gathered.facts, inputs)))
+    fn find(context: &Gathered<'g>) -> Option<Self> {
+        let Kinship::Clusters(clusters) = context.survey.kinship() else { return None };
+        only_item(
+            clusters.iter().filter_map(|(_, inputs)| Self::from_inputs(context.facts, inputs)),
+        )
     }
 
-    fn of(all_facts: &'g [Facts], inputs: &'g [InputIndex]) -> Option<Self> {
+    /// Compares the `inputs` of one cluster, and looks for its split members among the other data
+    /// dirs. Returns `None` if it has no quorum or no split member, or if one has several dirs.
+    fn from_inputs(all_facts: &'g [Facts], inputs: &'g [InputIndex]) -> Option<Self> {
         let mut facts = Vec::from_iter(all_facts.with_input_indexes().map(|(index, input)| {
             if inputs.contains(&index) { input.clone() } else { input.blanked() }
         }));
@@ -176,14 +183,14 @@ impl<'g> ClusterWithQuorum<'g> {
         Some(Self { inputs, facts, survey, baseline, split_members })
     }
 
-    /// Returns `gathered` as if the data of this cluster had been chosen.
-    fn view<'v>(&'v self, gathered: &Gathered<'v>) -> Gathered<'v> {
+    /// Returns `context` as if the data of this cluster had been chosen.
+    fn view<'v>(&'v self, context: &Gathered<'v>) -> Gathered<'v> {
         Gathered {
             facts: &self.facts,
             survey: &self.survey,
             log_overlaps: &self.baseline.overlaps,
             source: self.baseline.member,
-            ..*gathered
+            ..*context
         }
     }
 
@@ -202,9 +209,10 @@ impl<'g> ClusterWithQuorum<'g> {
             && losses.all(|line| is_split_member(line.input_index))
     }
 
-    fn rejoin_condition(&self, gathered: &Gathered<'_>) -> String {
+    /// Returns what the user must confirm before the split members give up their data and rejoin.
+    fn rejoin_condition(&self, context: &Gathered<'_>) -> String {
         let mut only_if =
-            format!("only if you want to keep the data of {}", gathered.path_list(self.inputs));
+            format!("only if you want to keep the data of {}", context.path_list(self.inputs));
 
         // A stopped dir may be an old copy, and its node a working member of this cluster.
         let stopped = self.split_members.iter().filter(|member| !member.dir.running);
@@ -212,7 +220,7 @@ impl<'g> ClusterWithQuorum<'g> {
         if !stopped_inputs.is_empty() {
             only_if += &format!(
                 ", and no newer data dir has replaced {}",
-                gathered.path_list(&stopped_inputs)
+                context.path_list(&stopped_inputs)
             );
         }
         only_if
@@ -261,7 +269,7 @@ impl<'g> SplitMember<'g> {
     }
 }
 
-/// Returns `None` if there is no item, or more than one.
+/// Returns the only item of `items`, or `None` if there is none or more than one.
 fn only_item<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     let first = items.next()?;
     items.next().is_none().then_some(first)

@@ -6,7 +6,7 @@ use super::{
     move_steps::{USE_ORIGINAL_DIR_HINT, move_files_aside_command},
     node_commands::ClusterNodes,
     roster::MemberRoster,
-    step::{Step, replace_in_advice_for_unknown_node, step},
+    step::{Step, replace_for_unknown_node, step},
     words::FILES_ARE_CURRENT,
 };
 use crate::{
@@ -35,30 +35,30 @@ const MAX_NORMAL_LAG: u64 = 100;
 /// member needs starting.
 pub(super) fn add_start_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedRecoveryDecision,
+    decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     steps: &mut Vec<Step>,
 ) -> Vec<String> {
-    let gathered = nodes.gathered;
-    let stopped_members = intact.stopped(gathered);
+    let context = nodes.context;
+    let stopped_members = intact.stopped(context);
     if stopped_members.is_empty() {
         return Vec::new();
     }
 
     let voter_count = quorum.conf.voters.len();
-    let loss_caveat = possible_loss_caveat(gathered, checked);
+    let loss_caveat = possible_loss_caveat(context, decision);
     let loss_statement =
-        describe_expected_loss(gathered, intact, voter_count, loss_caveat.as_deref());
+        describe_expected_loss(context, intact, voter_count, loss_caveat.as_deref());
     let mut builder = StartStepBuilder {
         nodes,
-        roster: MemberRoster::new(gathered),
+        roster: MemberRoster::new(context),
         steps,
         is_single_voter: voter_count == 1,
         is_lossless: loss_caveat.is_none(),
-        data_loss_note_to_show_once: format!(
+        pending_loss_note: format!(
             "{}. {loss_statement}",
-            describe_intact_quorum(gathered, intact, voter_count)
+            describe_intact_quorum(context, intact, voter_count)
         ),
     };
 
@@ -79,6 +79,7 @@ pub(super) fn add_start_steps(
         let is_first_member = position == 0;
         builder.add_start_step(id, is_first_member);
     }
+
     // Repairs lie between the start steps, so the combined step replaces the last one.
     let start_all = builder.start_all_at_once_step(&stopped_members, &loss_statement);
     if let Some(last_start_step) = builder.steps.last_mut() {
@@ -94,7 +95,7 @@ pub(super) fn add_start_steps(
             nodes.static_pod_hint()
         );
         let start_all = nodes.start_step(&why, &builder.roster.names_of(&stopped_members));
-        replace_in_advice_for_unknown_node(start_steps, vec![start_all]);
+        replace_for_unknown_node(start_steps, vec![start_all]);
     }
 
     if repairs_permissions {
@@ -124,20 +125,24 @@ impl StartPreparation<'_> {
     }
 }
 
+/// Appends the steps that repair and start the stopped members of an intact quorum.
 struct StartStepBuilder<'b> {
     nodes: &'b ClusterNodes<'b>,
     roster: MemberRoster,
     steps: &'b mut Vec<Step>,
     is_single_voter: bool,
+    /// Whether the files give no reason to qualify the statement that no data is lost.
     is_lossless: bool,
-    /// Says whether data may be lost. The first step that uses this text takes it.
-    data_loss_note_to_show_once: String,
+    /// The text that says whether data may be lost. The first step that shows it takes it, so that
+    /// the user reads it once.
+    pending_loss_note: String,
 }
 
 impl<'b> StartStepBuilder<'b> {
+    /// Returns the first thing that the user must do before starting `members`, if there is any.
     fn most_urgent_preparation(&self, members: &[MemberId]) -> Option<StartPreparation<'b>> {
-        let gathered = self.nodes.gathered;
-        let data_dirs = || members.iter().filter_map(|id| startable_data_dir(gathered, *id));
+        let context = self.nodes.context;
+        let data_dirs = || members.iter().filter_map(|id| startable_data_dir(context, *id));
 
         if let Some(data_dir) = data_dirs().find(|dir| dir.has(Code::DiskFull)) {
             Some(StartPreparation::FreeDiskSpace { data_dir })
@@ -152,13 +157,14 @@ impl<'b> StartStepBuilder<'b> {
         }
     }
 
-    /// Only a full disk gets its step here. Damaged files are moved before each member's start.
+    /// Adds the step for `preparation` if it is a full disk. Damaged files are moved before each
+    /// member's start instead, and the note on data loss is dropped if the summary has it already.
     fn plan_preparation(&mut self, preparation: StartPreparation<'_>) {
-        let does_verdict_summary_say_no_data_is_lost = self.is_single_voter && self.is_lossless;
+        let summary_says_no_loss = self.is_single_voter && self.is_lossless;
         match preparation {
             StartPreparation::FreeDiskSpace { data_dir } => self.add_free_disk_space_step(data_dir),
-            StartPreparation::MoveDamagedFiles if does_verdict_summary_say_no_data_is_lost => {
-                self.data_loss_note_to_show_once.clear();
+            StartPreparation::MoveDamagedFiles if summary_says_no_loss => {
+                self.pending_loss_note.clear();
             }
             StartPreparation::MoveDamagedFiles
             | StartPreparation::TurnOffDisasterRecovery
@@ -167,7 +173,7 @@ impl<'b> StartStepBuilder<'b> {
     }
 
     fn add_free_disk_space_step(&mut self, data_dir: &Facts) {
-        let data_loss_note = std::mem::take(&mut self.data_loss_note_to_show_once);
+        let data_loss_note = std::mem::take(&mut self.pending_loss_note);
         let why = format!(
             "free at least 64 MB on the disk of each member before you start etcd. Do not remove \
              any file from a data dir. This command shows the free space{data_loss_note}"
@@ -177,8 +183,10 @@ impl<'b> StartStepBuilder<'b> {
         self.steps.push(step(why, command));
     }
 
+    /// Returns the step that gives etcd's user access to the files of member `id`, if it lacks
+    /// that.
     fn repair_permissions_step(&self, id: MemberId) -> Option<Step> {
-        let data_dir = startable_data_dir(self.nodes.gathered, id)?;
+        let data_dir = startable_data_dir(self.nodes.context, id)?;
         if !data_dir.has(Code::FileOwner) {
             return None;
         }
@@ -192,8 +200,9 @@ impl<'b> StartStepBuilder<'b> {
         Some(step(why, missing_permission.command))
     }
 
+    /// Adds the step that renames the files which keep member `id` from starting, if there are any.
     fn add_move_damaged_files_step(&mut self, id: MemberId) {
-        let Some(data_dir) = startable_data_dir(self.nodes.gathered, id) else { return };
+        let Some(data_dir) = startable_data_dir(self.nodes.context, id) else { return };
         let files_to_move = files_to_move_before_start(data_dir);
         let is_only_db = matches!(files_to_move, [file] if file.ends_with("db"));
         let files = match files_to_move {
@@ -205,7 +214,7 @@ impl<'b> StartStepBuilder<'b> {
         let rebuilt = if is_only_db { "the db" } else { "what it needs" };
 
         let display_name = self.roster.display_name(id);
-        let data_loss_note = std::mem::take(&mut self.data_loss_note_to_show_once);
+        let data_loss_note = std::mem::take(&mut self.pending_loss_note);
         let why = format!(
             "move {files} away on {display_name}'s node. {USE_ORIGINAL_DIR_HINT}. etcd rebuilds \
              {rebuilt} from the WAL when it starts{data_loss_note}"
@@ -213,6 +222,8 @@ impl<'b> StartStepBuilder<'b> {
         self.steps.push(step(why, move_files_aside_command(files_to_move)));
     }
 
+    /// Adds the step that starts member `id`. The short advice omits it, and starts all members in
+    /// one step instead.
     fn add_start_step(&mut self, id: MemberId, is_first_member: bool) {
         let blocks_until_quorum = !self.is_single_voter && !self.nodes.are_bitnami_containers;
         let blocking_hint = if is_first_member && blocks_until_quorum {
@@ -222,7 +233,7 @@ impl<'b> StartStepBuilder<'b> {
         };
 
         let display_name = self.roster.display_name(id);
-        let data_loss_note = std::mem::take(&mut self.data_loss_note_to_show_once);
+        let data_loss_note = std::mem::take(&mut self.pending_loss_note);
         let why = format!(
             "start {display_name} on its node with its original data \
              dir{}{blocking_hint}{data_loss_note}",
@@ -232,10 +243,11 @@ impl<'b> StartStepBuilder<'b> {
             .push(self.nodes.start_step(&why, &[self.roster.name(id)]).omitted_from_short_advice());
     }
 
+    /// Returns the step of the short advice that starts all `members`.
     fn start_all_at_once_step(&self, members: &[MemberId], loss_statement: &str) -> Step {
         let timing = if members.len() > 1 { ", at the same time" } else { "" };
         let why = format!("{}{timing}. {loss_statement}", self.summarize_start(members));
-        self.nodes.start_step_preferring_etcdsnap(&why, &self.roster.names_of(members))
+        self.nodes.short_start_step(&why, &self.roster.names_of(members))
     }
 
     fn summarize_start(&self, members: &[MemberId]) -> String {
@@ -244,8 +256,10 @@ impl<'b> StartStepBuilder<'b> {
     }
 }
 
+/// Returns a sentence to append which says that enough voters are intact for a quorum. The text is
+/// empty if there is only one voter.
 fn describe_intact_quorum(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     intact: &IntactMembers,
     voter_count: usize,
 ) -> String {
@@ -253,8 +267,8 @@ fn describe_intact_quorum(
         return String::new();
     }
 
-    let has_damaged_files = gathered.count_members_with_damaged_files(&intact.voters) > 0
-        || gathered.must_move_damaged_files(&intact.voters);
+    let has_damaged_files = context.count_damaged_members(&intact.voters) > 0
+        || context.must_move_damaged_files(&intact.voters);
     if has_damaged_files {
         format!(
             ". {} of {voter_count} voters have all their data, which is enough for quorum",
@@ -268,8 +282,10 @@ fn describe_intact_quorum(
     }
 }
 
+/// Returns the sentence that says whether starting the `intact` members loses data. It is
+/// `loss_caveat` if there is one, and names the dirs that lag so far that they may be old copies.
 fn describe_expected_loss(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     intact: &IntactMembers,
     voter_count: usize,
     loss_caveat: Option<&str>,
@@ -277,17 +293,17 @@ fn describe_expected_loss(
     let statement = match loss_caveat {
         Some(caveat) => caveat,
         // A young cluster may have replaced a wiped one.
-        None if gathered.has_finding(Code::NewlyFounded) => {
+        None if context.has_finding(Code::NewlyFounded) => {
             "No data written since the bootstrap is lost"
         }
         None => "No data is lost",
     };
 
-    let far_behind: Vec<String> = gathered
+    let far_behind: Vec<String> = context
         .trusted_dirs_of(&intact.voters)
         .iter()
         .filter(|dir| dir.overlap.behind.is_some_and(|entries| entries > MAX_NORMAL_LAG))
-        .map(|dir| gathered.path(dir.index))
+        .map(|dir| context.path(dir.index))
         .collect();
     let reservation = match far_behind.as_slice() {
         // The files alone cannot rule this out.
@@ -310,30 +326,27 @@ fn describe_expected_loss(
 /// Only the first reservation that applies is given. `None` means that the files give no cause for
 /// one.
 pub(super) fn possible_loss_caveat(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Option<String> {
-    if !checked.is_recovery_complete() {
+    if !decision.is_recovery_complete() {
         return Some("The writes listed in the warnings may be missing".to_owned());
     }
 
-    let outdated_copies: Vec<InputIndex> = gathered
-        .inputs()
-        .filter(ComparedInput::is_outdated_copy)
-        .map(|input| input.index)
-        .collect();
+    let outdated_copies: Vec<InputIndex> =
+        context.inputs().filter(ComparedInput::is_outdated_copy).map(|input| input.index).collect();
     if !outdated_copies.is_empty() {
         // Dirs are usually copied together.
         return Some(format!(
             "The data in {} is outdated. No data is lost, provided that the other data dirs are \
              current",
-            gathered.path_list(&outdated_copies)
+            context.path_list(&outdated_copies)
         ));
     }
 
     let any_input_warns_of =
-        |code: Code| gathered.facts.iter().any(|input| has_warning(input, code));
-    let was_forced_new_cluster = gathered
+        |code: Code| context.facts.iter().any(|input| has_warning(input, code));
+    let was_forced_new_cluster = context
         .facts
         .iter()
         .any(|input| input.log.as_ref().is_some_and(|log| log.forced.is_some()));

@@ -6,7 +6,7 @@
 
 use serde::Serialize;
 
-/// A step: an explanation and a command.
+/// One step of the advice, which consists of an explanation and a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -33,7 +33,7 @@ pub struct Step {
     /// Whether the command writes the data dirs of a new cluster from `Answer::recovery`.
     #[serde(skip)]
     pub writes_recovery: bool,
-    /// Whether the command writes them from `Answer::salvage`.
+    /// Whether the command writes the data dirs of a new cluster from `Answer::salvage`.
     #[serde(skip)]
     pub writes_salvage: bool,
     /// What the user must do before the command, with one action in each sentence.
@@ -42,6 +42,7 @@ pub struct Step {
     /// The action of the command, and its explanation.
     #[serde(skip)]
     main_action: String,
+    /// `why` without the condition that the first step of a situation begins with.
     #[serde(skip)]
     why_without_only_if_prefix: String,
     /// The steps that replace this one in `Answer::next_short`, or `None` if it stays.
@@ -127,6 +128,7 @@ pub(super) fn step(why: impl Into<String>, command: impl Into<String>) -> Step {
     Step::new(why.into(), command.into())
 }
 
+/// Creates a step whose explanation warns that the result omits, or may omit, data of the inputs.
 pub(super) fn step_with_loss_warning(
     warning: impl Into<String>,
     command: impl Into<String>,
@@ -134,6 +136,8 @@ pub(super) fn step_with_loss_warning(
     Step { warns_of_loss: true, ..step(warning, command) }
 }
 
+/// Makes the short advice show `replacement` instead of all `steps`. The last step carries the
+/// replacement, and the others are omitted.
 pub(super) fn replace_in_short_advice(steps: &mut [Step], replacement: Vec<Step>) {
     let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
     for omitted in omitted_steps {
@@ -142,7 +146,9 @@ pub(super) fn replace_in_short_advice(steps: &mut [Step], replacement: Vec<Step>
     last_step.replacement_in_short_advice = Some(replacement);
 }
 
-pub(super) fn replace_in_advice_for_unknown_node(steps: &mut [Step], replacement: Vec<Step>) {
+/// Makes the advice for an unknown node show `replacement` instead of all `steps`. The last step
+/// carries the replacement, and the others are omitted.
+pub(super) fn replace_for_unknown_node(steps: &mut [Step], replacement: Vec<Step>) {
     let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
     for omitted in omitted_steps {
         omitted.replacement_if_node_is_unknown = Some(Vec::new());
@@ -150,18 +156,20 @@ pub(super) fn replace_in_advice_for_unknown_node(steps: &mut [Step], replacement
     last_step.replacement_if_node_is_unknown = Some(replacement);
 }
 
-/// The version of the advice that prefers etcdsnap's commands to manual ones: `Answer::next_short`.
+/// Returns the version of the advice that prefers etcdsnap's commands to manual ones, for
+/// `Answer::next_short`.
 pub(super) fn short_advice(manual_steps: &[Step]) -> Vec<Step> {
     replace_steps(manual_steps, |step| step.replacement_in_short_advice.as_deref())
 }
 
-/// The version of the advice for a data dir whose node is unknown, such as a copy:
+/// Returns the version of the advice for a data dir whose node is unknown, such as a copy, for
 /// `Answer::next_for_copy`.
-pub(super) fn shorten_advice_for_unknown_node(manual_steps: &[Step]) -> Vec<Step> {
+pub(super) fn unknown_node_advice(manual_steps: &[Step]) -> Vec<Step> {
     replace_steps(manual_steps, |step| step.replacement_if_node_is_unknown.as_deref())
 }
 
-/// A step without a replacement is kept.
+/// Substitutes for each manual step the steps that `replacement_of` returns, which inherit its
+/// conditions. A step without a replacement is kept.
 fn replace_steps(manual_steps: &[Step], replacement_of: fn(&Step) -> Option<&[Step]>) -> Vec<Step> {
     let mut steps = Vec::new();
     for manual_step in manual_steps {
@@ -169,20 +177,23 @@ fn replace_steps(manual_steps: &[Step], replacement_of: fn(&Step) -> Option<&[St
         steps.extend(replacement.iter().map(|step| step.with_conditions_of(manual_step)));
     }
 
-    state_shared_conditions_once(&mut steps);
+    restate_conditions(&mut steps);
     steps
 }
 
-fn state_shared_conditions_once(steps: &mut [Step]) {
+/// States each condition once, in the first of the consecutive steps that share it. The step that
+/// stated it in the full advice may have been replaced or omitted.
+fn restate_conditions(steps: &mut [Step]) {
     for step in steps.iter_mut() {
         step.why.clone_from(&step.why_without_only_if_prefix);
     }
     for group in steps.chunk_by_mut(|step, next| step.only_if == next.only_if) {
-        state_condition_in_first_explanation(group);
+        prefix_condition(group);
     }
 }
 
-fn state_condition_in_first_explanation(steps: &mut [Step]) {
+/// Puts the condition of the first step, if it has one, before its explanation.
+fn prefix_condition(steps: &mut [Step]) {
     if let Some(first) = steps.first_mut()
         && let Some(only_if) = &first.only_if
     {
@@ -201,7 +212,7 @@ pub(super) fn set_condition(steps: &mut [Step], only_if: &str) {
     for step in steps.iter_mut() {
         step.only_if = Some(only_if.to_owned());
     }
-    state_condition_in_first_explanation(steps);
+    prefix_condition(steps);
 }
 
 /// Marks the suggested `steps` as only needed if the earlier ones cannot work. `situation` tells

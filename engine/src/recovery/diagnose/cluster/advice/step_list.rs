@@ -2,7 +2,7 @@
 
 use super::step::Step;
 
-/// The steps, the least expensive first.
+/// The steps to take, the least expensive first, with a headline that says what to do first.
 #[derive(Default)]
 pub(super) struct StepList {
     pub steps: Vec<Step>,
@@ -11,12 +11,9 @@ pub(super) struct StepList {
 }
 
 impl StepList {
-    /// The headline tells the user what to do first. So `actions` become the headline only if there
-    /// is none yet and a step exists.
-    pub fn set_headline_unless_already_set(
-        &mut self,
-        actions: impl IntoIterator<Item: Into<String>>,
-    ) {
+    /// Makes `actions` the headline, if a step exists and there is no headline yet. The headline
+    /// thus describes the first steps that were added.
+    pub fn set_headline_if_unset(&mut self, actions: impl IntoIterator<Item: Into<String>>) {
         let has_steps_to_summarize = !self.steps.is_empty();
         if has_steps_to_summarize && self.headline_actions.is_empty() {
             self.headline_actions.extend(actions.into_iter().map(Into::<String>::into));
@@ -34,6 +31,6 @@ impl StepList {
         steps: impl IntoIterator<Item = Step>,
     ) {
         self.steps.extend(steps);
-        self.set_headline_unless_already_set(headline_actions.iter().copied());
+        self.set_headline_if_unset(headline_actions.iter().copied());
     }
 }

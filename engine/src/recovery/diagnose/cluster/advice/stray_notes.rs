@@ -42,12 +42,12 @@ pub(crate) fn with_unused_file_notes(
     let leftovers_with_unique_data = &mut facts.strays;
 
     if let Some(recovery) = recovery {
-        let file_loss_reports = Vec::from_iter(
+        let file_reports = Vec::from_iter(
             recovery.ledger.iter().filter(|report| report.input_index == input_index),
         );
-        retract_backup_warnings_superseded_by_recovery(findings, recovery, &file_loss_reports);
-        for file in leftovers_with_unique_data
-            .extract_if(.., |file| are_all_writes_of_file_recovered(file, recovery))
+        retract_backup_warnings(findings, recovery, &file_reports);
+        for file in
+            leftovers_with_unique_data.extract_if(.., |file| is_file_recovered(file, recovery))
         {
             let obsolete_warning = leftovers::unused_data_finding(opened, &file);
             findings.retain(|finding| *finding != obsolete_warning);
@@ -58,7 +58,7 @@ pub(crate) fn with_unused_file_notes(
             recovery.is_complete_and_intact() && can_start && leftovers_with_unique_data.is_empty();
         findings.extend(harmless_file_notes(
             opened,
-            &file_loss_reports,
+            &file_reports,
             leftovers_with_unique_data,
             may_suggest_removal,
         ));
@@ -74,40 +74,46 @@ pub(crate) fn with_unused_file_notes(
     Ok(facts)
 }
 
-fn retract_backup_warnings_superseded_by_recovery(
+/// Corrects the warnings about backup data that was not applied, once the ledger has checked it.
+/// They are dropped if the ledger reports the loss itself. If the recovery is complete, those about
+/// another timeline of an archive become notes.
+fn retract_backup_warnings(
     findings: &mut Vec<Finding>,
     recovery: &Recovery,
-    file_loss_reports: &[&LedgerLine],
+    file_reports: &[&LedgerLine],
 ) {
-    let is_unapplied_backup_data_reported_as_loss = file_loss_reports.iter().any(|report| {
+    let is_reported_as_loss = file_reports.iter().any(|report| {
         report.is_possible_loss()
             && report.origin == ReportedFileOrigin::UnappliedDeltaOrArchiverRun
     });
-    if is_unapplied_backup_data_reported_as_loss {
-        findings.retain(|finding| !warns_of_unapplied_backup_data(finding));
+    if is_reported_as_loss {
+        findings.retain(|finding| !warns_of_unapplied_data(finding));
     }
 
     // These warnings come from revisions and keys alone. The ledger has the last word.
     if recovery.is_complete_and_intact() {
-        let warns_of_other_archived_timeline =
-            |finding: &&mut Finding| finding.code == Code::ArchiveHistory;
-        for finding in findings.iter_mut().filter(warns_of_other_archived_timeline) {
+        let is_timeline_warning = |finding: &&mut Finding| finding.code == Code::ArchiveHistory;
+        for finding in findings.iter_mut().filter(is_timeline_warning) {
             finding.severity = Severity::Note;
         }
     }
 }
 
-fn are_all_writes_of_file_recovered(unused_file: &Stray, recovery: &Recovery) -> bool {
-    let file_loss_reports =
+/// Whether the ledger has checked `unused_file` and found no possible loss. This is never the case
+/// for a WAL segment.
+fn is_file_recovered(unused_file: &Stray, recovery: &Recovery) -> bool {
+    let file_reports =
         || recovery.ledger.iter().filter(|report| Path::new(&report.path) == unused_file.path);
-    let was_compared = file_loss_reports().next().is_some();
+    let was_compared = file_reports().next().is_some();
     let is_wal_segment = matches!(unused_file.kind, StrayKind::Log { .. });
-    was_compared && !is_wal_segment && !file_loss_reports().any(LedgerLine::is_possible_loss)
+    was_compared && !is_wal_segment && !file_reports().any(LedgerLine::is_possible_loss)
 }
 
+/// Returns a note for each leftover file that no finding about a loss covers. With
+/// `may_suggest_removal`, the note on an unneeded file also says how to delete it.
 fn harmless_file_notes(
     opened: &Opened,
-    file_loss_reports: &[&LedgerLine],
+    file_reports: &[&LedgerLine],
     leftovers_with_unique_data: &[Stray],
     may_suggest_removal: bool,
 ) -> Vec<Finding> {
@@ -118,12 +124,11 @@ fn harmless_file_notes(
     };
 
     let mut notes = Vec::new();
-    for reports_of_file in file_loss_reports.chunk_by(|report, next| report.path == next.path) {
+    for reports_of_file in file_reports.chunk_by(|report, next| report.path == next.path) {
         if let Some(report) = reports_of_file.first()
             && !reports_of_file.iter().any(is_reported_elsewhere)
         {
-            let is_unneeded =
-                may_suggest_removal && can_delete_without_loss(report, file_loss_reports);
+            let is_unneeded = may_suggest_removal && can_delete_without_loss(report, file_reports);
             notes.extend(leftover_file_note(opened, report, is_unneeded));
         }
     }
@@ -132,17 +137,16 @@ fn harmless_file_notes(
 
 /// Returns whether `finding` says that part of an archive or of a chain of incremental backups was
 /// not applied. The caller drops such findings when the recovery reports the missing writes itself.
-fn warns_of_unapplied_backup_data(finding: &Finding) -> bool {
+fn warns_of_unapplied_data(finding: &Finding) -> bool {
     matches!(finding.code, Code::ArchiveHistory | Code::DeltasLeftOut | Code::PartLeftOut)
 }
 
 /// Returns whether the file or directory that `file_report` reports on can be deleted without loss.
 /// Every report at or below its path must say that the recovered data has its writes, or that it
 /// holds no etcd data.
-fn can_delete_without_loss(file_report: &LedgerLine, file_loss_reports: &[&LedgerLine]) -> bool {
-    let mut reports_below = file_loss_reports
-        .iter()
-        .filter(|report| Path::new(&report.path).starts_with(&file_report.path));
+fn can_delete_without_loss(file_report: &LedgerLine, file_reports: &[&LedgerLine]) -> bool {
+    let mut reports_below =
+        file_reports.iter().filter(|report| Path::new(&report.path).starts_with(&file_report.path));
     reports_below
         .all(|report| report.are_all_writes_recovered() || report.is_file_without_etcd_data())
 }
@@ -177,15 +181,18 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_unneeded: bool) -
     Some(Finding::note(leftover.code, Place::File, message))
 }
 
+/// Whether an `rm` command may be suggested for `path`. It must exist on disk, and no server may be
+/// able to read it as its WAL. It must not be reached through a symlink, which may lead out of the
+/// data dir.
 fn is_safe_to_remove(opened: &Opened, path: &Path) -> bool {
     // A server reads the default WAL dir unless it gets the WAL dir that the caller gave.
-    let is_read_if_wal_dir_flag_is_dropped = opened.member_files().is_some_and(|files| {
+    let is_in_default_wal_dir = opened.member_files().is_some_and(|files| {
         let default_wal_dir = files.member.join("wal");
         files.wal_dir != default_wal_dir && path.starts_with(&default_wal_dir)
     });
-    let may_link_out_of_data_dir = || {
+    let is_behind_symlink = || {
         path.ancestors().take_while(|ancestor| *ancestor != opened.root_dir()).any(Path::is_symlink)
     };
     // An entry of an archive does not exist on disk.
-    !is_read_if_wal_dir_flag_is_dropped && path.exists() && !may_link_out_of_data_dir()
+    !is_in_default_wal_dir && path.exists() && !is_behind_symlink()
 }

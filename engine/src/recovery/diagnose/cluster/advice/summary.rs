@@ -34,81 +34,82 @@ use crate::{
 
 /// Returns the verdict on all inputs together. Verdicts are ordered from best to worst.
 pub(super) fn overall_verdict(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Verdict {
-    let Some(chosen_verdict) = gathered.recovery_source().and_then(Facts::verdict) else {
-        let mildest_verdict = gathered.facts.iter().filter_map(Facts::verdict).min();
+    let Some(chosen_verdict) = context.recovery_source().and_then(Facts::verdict) else {
+        let mildest_verdict = context.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
-        let best_possible_without_choice = Verdict::RecoverableWithLoss;
-        return mildest_verdict.unwrap_or(Verdict::SalvageOnly).max(best_possible_without_choice);
+        return mildest_verdict.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
     };
 
-    if !checked.is_recovery_complete() {
+    if !decision.is_recovery_complete() {
         chosen_verdict.max(Verdict::RecoverableWithLoss)
-    } else if needs_action_before_start(gathered, checked) {
+    } else if needs_action_before_start(context, decision) {
         chosen_verdict.max(Verdict::Recoverable)
     } else {
         chosen_verdict
     }
 }
 
-fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> bool {
+/// Whether the user must act before the cluster can run, even if the chosen data is complete. The
+/// verdict is then `Recoverable` at best.
+fn needs_action_before_start(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> bool {
     let has_unreadable_input =
-        matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
-    let is_chosen_unsafe = gathered.source.is_some_and(|recovery_source| {
-        let facts = gathered.facts.for_input(recovery_source);
-        facts.is_some_and(|facts| checked.is_unsafe_to_start(recovery_source, facts))
+        matches!(decision.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
+    let is_chosen_unsafe = context.source.is_some_and(|recovery_source| {
+        let facts = context.facts.for_input(recovery_source);
+        facts.is_some_and(|facts| decision.is_unsafe_to_start(recovery_source, facts))
     });
-    let has_dir_on_other_timeline = !checked.dirs_of_other_histories.is_empty();
+    let has_dir_on_other_timeline = !decision.dirs_of_other_histories.is_empty();
 
-    let is_only_voter_unusable = gathered.has_single_voter() && !gathered.has_intact_quorum();
-    let is_one_member_checked_alone = gathered.facts.len() <= 1;
+    let is_only_voter_unusable = context.has_single_voter() && !context.has_intact_quorum();
+    let is_one_member_checked_alone = context.facts.len() <= 1;
     let has_too_few_voters =
-        is_only_voter_unusable || (!is_one_member_checked_alone && lacks_majority(gathered));
+        is_only_voter_unusable || (!is_one_member_checked_alone && lacks_majority(context));
 
-    gathered.is_election_blocked_by_uncommitted_conf_change()
+    context.is_election_blocked()
         || is_chosen_unsafe
         || has_unreadable_input
-        || gathered.wiped_voter_count() > 0
-        || gathered.has_finding(Code::DbLocked)
-        || gathered.facts.iter().any(needs_other_etcd_version)
+        || context.wiped_voter_count() > 0
+        || context.has_finding(Code::DbLocked)
+        || context.facts.iter().any(needs_other_etcd_version)
         || has_dir_on_other_timeline
-        || (has_too_few_voters && !gathered.has_running_member())
+        || (has_too_few_voters && !context.has_running_member())
 }
 
 /// Returns whether the cluster has several voters, and the intact ones among the inputs cannot
 /// elect a leader. Returns `false` if the membership is unknown.
-fn lacks_majority(gathered: &Gathered<'_>) -> bool {
-    gathered.quorum().is_some_and(|quorum| !quorum.majority && quorum.conf.voters.len() > 1)
+fn lacks_majority(context: &Gathered<'_>) -> bool {
+    context.quorum().is_some_and(|quorum| !quorum.majority && quorum.conf.voters.len() > 1)
 }
 
 /// Returns the text after the verdict, in up to three sentences: the most important fact about the
 /// data, any hindrance such as a lock or an alarm, and whether enough voters can start.
 pub(super) fn summarize_diagnosis(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> String {
-    if let Some(summary) = summarize_split_members(gathered).filter(|_| checked.obstacle.is_none())
+    if let Some(summary) = summarize_split_members(context).filter(|_| decision.obstacle.is_none())
     {
         return summary;
     }
 
-    let is_running = gathered.has_running_member();
-    if checked.obstacle.is_none() && checked.recovery.is_none() && !is_running {
-        return why_no_recovery_source_was_chosen(gathered).to_owned();
+    let is_running = context.has_running_member();
+    if decision.obstacle.is_none() && decision.recovery.is_none() && !is_running {
+        return explain_no_choice(context).to_owned();
     }
 
-    let mut sentences = Vec::from_iter(wiped_voters_sentence(gathered));
-    sentences.extend(data_sentence(gathered, checked));
-    sentences.extend(start_blocker_or_alarm_sentence(gathered, checked).map(str::to_owned));
-    let is_quorum_in_question = || !is_running || lacks_majority(gathered);
-    if let Some(quorum) = quorum_with_known_voters(gathered)
+    let mut sentences = Vec::from_iter(wiped_voters_sentence(context));
+    sentences.extend(data_sentence(context, decision));
+    sentences.extend(hindrance_sentence(context, decision).map(str::to_owned));
+    let is_quorum_in_question = || !is_running || lacks_majority(context);
+    if let Some(quorum) = quorum_with_known_voters(context)
         && is_quorum_in_question()
     {
-        sentences.push(quorum_sentence(gathered, checked, quorum));
+        sentences.push(quorum_sentence(context, decision, quorum));
     }
-    sentences.extend(learner_limit_sentence(checked));
+    sentences.extend(learner_limit_sentence(decision));
 
     sentences
         .into_iter()
@@ -116,22 +117,24 @@ pub(super) fn summarize_diagnosis(
         .unwrap_or_default()
 }
 
-fn quorum_with_known_voters<'g>(gathered: &Gathered<'g>) -> Option<&'g Quorum> {
-    gathered.quorum().filter(|quorum| !quorum.conf.voters.is_empty())
+fn quorum_with_known_voters<'g>(context: &Gathered<'g>) -> Option<&'g Quorum> {
+    context.quorum().filter(|quorum| !quorum.conf.voters.is_empty())
 }
 
-fn wiped_voters_sentence(gathered: &Gathered<'_>) -> Option<String> {
-    let count = gathered.wiped_voter_count() as u64;
+fn wiped_voters_sentence(context: &Gathered<'_>) -> Option<String> {
+    let count = context.wiped_voter_count() as u64;
     (count > 0).then(|| {
         counted(count, "voting member has lost its data", "voting members have lost their data")
     })
 }
 
-fn data_sentence(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> Option<String> {
-    let running_count = gathered.facts.iter().filter(|input| input.running).count() as u64;
-    let sentence = match &checked.obstacle {
+/// Returns the most important fact about the data: an unreadable input, running members, another
+/// obstacle to a recovery, or what the recovery achieves.
+fn data_sentence(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> Option<String> {
+    let running_count = context.facts.iter().filter(|input| input.running).count() as u64;
+    let sentence = match &decision.obstacle {
         Some(RecoveryObstacle::UnreadableInputs(inputs)) => {
-            format!("{} cannot be read", gathered.path_list(inputs))
+            format!("{} cannot be read", context.path_list(inputs))
         }
         _ if running_count > 0 => {
             counted(running_count, "member is running", "members are running")
@@ -143,22 +146,24 @@ fn data_sentence(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> 
             "the db and the WAL contain different data".to_owned()
         }
         Some(RecoveryObstacle::NoKeysWritten) => "the db contains no keys".to_owned(),
-        None => recovery_sentence(gathered, checked, checked.recovery.as_ref()?)?,
+        None => recovery_sentence(context, decision, decision.recovery.as_ref()?)?,
     };
     Some(sentence)
 }
 
+/// Says what `recovery` loses, or else what it repairs. Returns `None` if it does neither, and the
+/// sentence about the quorum is enough.
 fn recovery_sentence(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     recovery: &Recovery,
 ) -> Option<String> {
     const MAX_LISTED_PATHS: usize = 2;
 
     let Recovery { base: source_path, unsettled: unverified_values, .. } = recovery;
-    let does_quorum_sentence_follow = quorum_with_known_voters(gathered).is_some();
+    let does_quorum_sentence_follow = quorum_with_known_voters(context).is_some();
     let sentence = if has_proven_loss(recovery) {
-        match file_next_to_inputs_with_lost_writes(recovery) {
+        match adjacent_file_with_loss(recovery) {
             Some(path) => format!("the recovered data is missing writes that are in {path}"),
             None => "some writes cannot be recovered".to_owned(),
         }
@@ -172,11 +177,11 @@ fn recovery_sentence(
             "the recovered data may not include every write from {}",
             comma_list_up_to(paths, MAX_LISTED_PATHS)
         )
-    } else if overall_verdict(gathered, checked) == Verdict::RecoverableWithLoss {
+    } else if overall_verdict(context, decision) == Verdict::RecoverableWithLoss {
         "later writes may be missing from all of these files".to_owned()
     } else if recovery.is_joined() {
         "the data can be recovered by combining the damaged files".to_owned()
-    } else if does_moving_damaged_files_fully_repair_only_voter(gathered, checked) {
+    } else if moving_files_repairs_all(context, decision) {
         "no data is lost".to_owned()
     } else if !recovery.repairs.is_empty() {
         "the db can be repaired".to_owned()
@@ -188,11 +193,12 @@ fn recovery_sentence(
     Some(sentence)
 }
 
-fn start_blocker_or_alarm_sentence(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+/// Names the most important lock, refusal, removal or alarm that any input has a finding about.
+fn hindrance_sentence(
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Option<&'static str> {
-    let has_wrong_member_list = checked
+    let has_wrong_member_list = decision
         .start_predictions
         .iter()
         .flatten()
@@ -212,24 +218,27 @@ fn start_blocker_or_alarm_sentence(
     ];
     sentence_by_code
         .into_iter()
-        .find_map(|(code, sentence)| gathered.has_finding(code).then_some(sentence))
+        .find_map(|(code, sentence)| context.has_finding(code).then_some(sentence))
 }
 
-fn learner_limit_sentence(checked: &CheckedRecoveryDecision) -> Option<String> {
-    let predictions = checked.start_predictions.iter().flatten();
+/// Returns the explanation for the first member that starts only if etcd allows more learners.
+fn learner_limit_sentence(decision: &CheckedRecoveryDecision) -> Option<String> {
+    let predictions = decision.start_predictions.iter().flatten();
     predictions
         .filter(|prediction| prediction.max_learners.is_some())
         .find_map(|prediction| prediction.why.clone())
 }
 
+/// Says whether the voters among the inputs can start and form a quorum, and if not, why.
 fn quorum_sentence(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> String {
     let voters = quorum.conf.voters.len();
     let voters_among_inputs = quorum.here.len();
     let intact = quorum.intact.len();
+
     if voters == 1 {
         if !quorum.majority && voters_among_inputs == 0 {
             return format!(
@@ -237,12 +246,12 @@ fn quorum_sentence(
                 only_voter_phrase(quorum)
             );
         }
-        return describe_start_of_only_voter(gathered, checked, quorum);
+        return describe_only_voter(context, decision, quorum);
     }
 
     if quorum.majority {
-        let damaged = gathered.count_members_with_damaged_files(&quorum.intact);
-        if gathered.must_move_damaged_files(&quorum.intact) {
+        let damaged = context.count_damaged_members(&quorum.intact);
+        if context.must_move_damaged_files(&quorum.intact) {
             format!("{intact} of {voters} voters can start after the damaged files are moved away")
         } else if damaged > 0 {
             format!(
@@ -252,7 +261,7 @@ fn quorum_sentence(
         } else {
             format!("{intact} of {voters} voters are intact")
         }
-    } else if !voters_with_other_cluster_id(gathered).is_empty() {
+    } else if !voters_with_other_cluster_id(context).is_empty() {
         "the members have different cluster ids".to_owned()
     } else if voters_among_inputs >= quorum.conf.majority() {
         format!("too few voters have usable files to form a quorum ({intact} of {voters} voters)")
@@ -264,23 +273,20 @@ fn quorum_sentence(
 /// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its
 /// data back once its damaged files are moved away. Nothing may hint at further writes, such as a
 /// newly created WAL, or leftover files with data that the member lacks (`strays`).
-fn does_moving_damaged_files_fully_repair_only_voter(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
-) -> bool {
-    let needs_files_moved = |quorum: &Quorum| gathered.must_move_damaged_files(&quorum.intact);
+fn moving_files_repairs_all(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> bool {
+    let needs_files_moved = |quorum: &Quorum| context.must_move_damaged_files(&quorum.intact);
     let hints_at_more_writes = |input: &Facts| {
         let has_leftovers_with_unique_data = !input.strays.is_empty();
         let has_lost_earlier_wal = input.has(Code::NewWal);
         has_lost_earlier_wal || has_leftovers_with_unique_data
     };
-    gathered.has_single_voter()
-        && gathered.has_intact_quorum()
-        && gathered.quorum().is_some_and(needs_files_moved)
-        && gathered.recovery_source().is_some_and(Facts::is_data_dir)
-        && checked.divergence.is_none()
-        && !gathered.facts.iter().any(hints_at_more_writes)
-        && possible_loss_caveat(gathered, checked).is_none()
+    context.has_single_voter()
+        && context.has_intact_quorum()
+        && context.quorum().is_some_and(needs_files_moved)
+        && context.recovery_source().is_some_and(Facts::is_data_dir)
+        && decision.divergence.is_none()
+        && !context.facts.iter().any(hints_at_more_writes)
+        && possible_loss_caveat(context, decision).is_none()
 }
 
 /// Returns how a message refers to a cluster's single voter, which is not its only member if there
@@ -290,18 +296,18 @@ fn only_voter_phrase(quorum: &Quorum) -> &'static str {
 }
 
 /// Predicts what happens if etcd is started on the unchanged data dir of a cluster's only voter.
-fn describe_start_of_only_voter(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+fn describe_only_voter(
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> String {
     let voters_among_inputs = &quorum.here;
-    let data_dir = most_trusted_dir_of(gathered, voters_among_inputs);
+    let data_dir = most_trusted_dir_of(context, voters_among_inputs);
     let prediction =
-        data_dir.and_then(|dir| checked.start_predictions.for_input(dir.index)?.as_ref());
+        data_dir.and_then(|dir| decision.start_predictions.for_input(dir.index)?.as_ref());
     let is_release_untested = data_dir.is_some_and(|dir| dir.facts.has(Code::UntestedRelease));
-    let is_voter_intact = gathered.has_intact_quorum();
-    let must_move_files = is_voter_intact && gathered.must_move_damaged_files(&quorum.intact);
+    let is_voter_intact = context.has_intact_quorum();
+    let must_move_files = is_voter_intact && context.must_move_damaged_files(&quorum.intact);
 
     let may_start_with_right_flags =
         prediction.is_none_or(ServerStart::can_start_with_correct_data);
@@ -331,22 +337,21 @@ fn describe_start_of_only_voter(
     }
 }
 
+/// Returns a data dir of one of `members`, preferably one with a trusted WAL.
 fn most_trusted_dir_of<'g>(
-    gathered: &Gathered<'g>,
+    context: &Gathered<'g>,
     members: &[MemberId],
 ) -> Option<ComparedInput<'g>> {
-    let trusted_dir = gathered.trusted_dirs_of(members).first().copied();
+    let trusted_dir = context.trusted_dirs_of(members).first().copied();
     trusted_dir.or_else(|| {
-        gathered
-            .inputs()
-            .find(|input| input.facts.is_data_dir() && input.belongs_to_one_of(members))
+        context.inputs().find(|input| input.facts.is_data_dir() && input.belongs_to_one_of(members))
     })
 }
 
 /// Returns a path for the summary to name, if all writes known to be missing from the recovery are
 /// in files found next to the inputs: leftovers in a data dir, or other backups in a folder.
 /// Returns `None` if there is no such loss, or any other loss too.
-fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
+fn adjacent_file_with_loss(recovery: &Recovery) -> Option<&str> {
     let losses = || recovery.ledger.iter().filter(|report| report.is_proven_loss());
     let parts_without_intact_copy = &recovery.holes;
     let are_all_losses_in_unused_files = parts_without_intact_copy.is_empty()
@@ -362,16 +367,16 @@ fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
 }
 
 /// Returns the summary that explains why no input was chosen for recovery.
-fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
-    let has_usable_data = gathered.facts.iter().any(has_recoverable_db);
-    match gathered.survey.kinship() {
+fn explain_no_choice(context: &Gathered<'_>) -> &'static str {
+    let has_usable_data = context.facts.iter().any(has_recoverable_db);
+    match context.survey.kinship() {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",
         Kinship::One if has_usable_data => {
             "the inputs differ, and etcdsnap cannot determine which is correct"
         }
-        Kinship::One if gathered.facts.iter().all(Facts::never_stored_data) => {
-            match gathered.facts.iter().any(|input| input.has(Code::WalMissing)) {
+        Kinship::One if context.facts.iter().all(Facts::never_stored_data) => {
+            match context.facts.iter().any(|input| input.has(Code::WalMissing)) {
                 true => "no db has a record, and a WAL is missing",
                 false => "nothing was ever stored here",
             }

@@ -1,4 +1,5 @@
-//! The front end's own tasks among the next steps, as data.
+//! The steps that etcdsnap performs itself, as data. The engine does not know the command line of
+//! the program that calls it (the *front end*), so that program renders each task as a command.
 
 use std::path::PathBuf;
 
@@ -7,8 +8,8 @@ use crate::recovery::diagnose::{
     cluster::comparison::{facts::Facts, given::RecoverySettings},
 };
 
-/// A task of the front end, which is part of a [`Step`](super::step::Step). The front end writes it
-/// as a command.
+/// The command of a [`Step`](super::step::Step) that the calling program performs itself. That
+/// program renders it as a command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Task {
@@ -60,7 +61,8 @@ pub enum Task {
         paths: Vec<PathBuf>,
         /// The directories of the logs, as for [`Task::Doctor`].
         wal_dirs: Vec<PathBuf>,
-        /// The bump of the restore that created the logs. `Some(None)` if the user must fill it in.
+        /// The revision bump of the restore that created the logs. It is `Some(None)` if the user
+        /// must fill it in.
         restored_with_bump: Option<Option<u64>>,
         /// The quota of the servers, if the caller gave one.
         quota_bytes: Option<u64>,
@@ -69,19 +71,20 @@ pub enum Task {
         owner: Option<(u32, u32)>,
         /// The directory for the data dirs of all members, or the snapshot.
         output: PathBuf,
-        /// For a snapshot, the bump that it must contain; `None` for data dirs.
+        /// The revision bump to apply if the output is a snapshot, or `None` to write data dirs.
         snapshot: Option<u64>,
-        /// Whether to write the newest state, although it has holes.
+        /// Whether to write the newest state, although parts of it are missing.
         salvage: bool,
         /// The settings of the node to recover for. They take the place of `output`.
         manifest: Option<PathBuf>,
-        /// Whether to make this node a cluster of its own with the state, in place of writing
-        /// `output`.
+        /// Whether to start a new one-member cluster with the state on this node, instead of
+        /// writing `output`.
         apply: bool,
-        /// With `apply`: whether there are other voters, which an earlier step has stopped.
+        /// Whether there are other voters, which an earlier step has stopped. This is only set
+        /// together with `apply`.
         others_stopped: bool,
-        /// Whether the release that is to start may refuse the state, unless that is written for
-        /// it.
+        /// Whether the etcd release that is to start may refuse the state, unless the state is
+        /// written for that release.
         may_be_refused: bool,
         /// Whether this repeats a recovery that may have written its outputs already, so that it
         /// needs new names for them.
@@ -107,7 +110,7 @@ pub enum Task {
     },
 }
 
-/// What [`Task::Node`] does.
+/// The action that a [`Task::Node`] performs on the etcd of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodeAction {
@@ -123,6 +126,7 @@ pub enum NodeAction {
 }
 
 impl Task {
+    /// Returns the task that diagnoses `path` without any other input.
     pub(super) fn diagnose_alone(path: impl Into<PathBuf>) -> Self {
         Self::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() }
     }

@@ -22,47 +22,47 @@ use crate::{
     },
 };
 
-/// With several candidate states, the user compares them and picks one. Otherwise the steps save
-/// what is left of each input.
-pub(super) fn add_steps_without_recovery_source(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+/// Adds the steps for the case that no input was chosen. With several candidate states, the user
+/// compares them and picks one. Otherwise the steps save what is left of each input.
+pub(super) fn add_undecided_steps(
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
     next: &mut StepList,
 ) {
-    if let [first, second, ..] = checked.recoveries_to_choose_from.as_slice() {
-        next.steps.extend(compare_choices_step(gathered, first, second));
+    if let [first, second, ..] = decision.recoveries_to_choose_from.as_slice() {
+        next.steps.extend(compare_choices_step(context, first, second));
         next.add_with_headline(
             "see where the inputs differ",
-            check_each_recovery_alternative_steps(gathered, checked),
+            check_each_choice_steps(context, decision),
         );
         return;
     }
 
     let steps = &mut next.steps;
-    for (input_number, input) in (1..).zip(gathered.facts) {
-        add_steps_to_save_db_sent_by_leader(gathered, input_number, input, steps);
-        add_writes_since_restore_step(gathered, input_number, input, steps);
+    for (input_number, input) in (1..).zip(context.facts) {
+        add_received_db_steps(context, input_number, input, steps);
+        add_post_restore_step(context, input_number, input, steps);
 
         // An intact path needs no salvage, and salvage cannot read big-endian files.
-        let has_step_that_always_applies = steps.iter().any(|step| step.only_if.is_none());
+        let has_unconditional_step = steps.iter().any(|step| step.only_if.is_none());
         let has_loss_without_remedy =
-            input.verdict() == Some(Verdict::RecoverableWithLoss) && !has_step_that_always_applies;
+            input.verdict() == Some(Verdict::RecoverableWithLoss) && !has_unconditional_step;
         let needs_salvage =
             input.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
         let can_salvage_read_it = !input.has(Code::BigEndian);
-        let is_salvage_already_offered = checked.newer_recovery_with_missing_data.is_some();
+        let is_salvage_already_offered = decision.newer_recovery_with_missing_data.is_some();
         if needs_salvage && can_salvage_read_it && !is_salvage_already_offered {
-            steps.push(list_readable_data_step(gathered, input));
+            steps.push(list_readable_data_step(context, input));
         }
     }
-    next.set_headline_unless_already_set([
-        "find an intact backup, or save the data that is still readable",
-    ]);
+    next.set_headline_if_unset(["find an intact backup, or save the data that is still readable"]);
 }
 
-fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
+/// Returns the step that compares the dbs on which two choices are based. Returns `None` if either
+/// is unusable, or if both are the same.
+fn compare_choices_step(context: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
     let usable_db_path = |choice: &Choice| {
-        let db_input = gathered.facts.for_input(choice.db_input)?;
+        let db_input = context.facts.for_input(choice.db_input)?;
         has_recoverable_db(db_input).then(|| db_input.path.clone())
     };
     let first_path = usable_db_path(first)?;
@@ -78,24 +78,26 @@ fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice
     } else {
         "compare the inputs to see which is correct. One of them may be damaged"
     };
-    Some(step(why, gathered.command_line(&Task::Diff(first_path, second_path))))
+    Some(step(why, context.command_line(&Task::Diff(first_path, second_path))))
 }
 
-fn add_steps_to_save_db_sent_by_leader(
-    gathered: &Gathered<'_>,
+/// Adds the steps that save and check a db that the member of `data_dir` received from its leader,
+/// if there is one to recover from. `input_number` makes the output file name unique.
+fn add_received_db_steps(
+    context: &Gathered<'_>,
     input_number: usize,
     data_dir: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    let db_sent_by_leader = data_dir.recovery_methods().iter().find_map(|method| match method {
+    let received_db = data_dir.recovery_methods().iter().find_map(|method| match method {
         Way::Received(path) => Some(path),
         _ => None,
     });
-    let Some(db_sent_by_leader) = db_sent_by_leader else { return };
+    let Some(received_db) = received_db else { return };
 
     let output = PathBuf::from(format!("received-{input_number}.db"));
     let save = Task::Save {
-        input: db_sent_by_leader.clone(),
+        input: received_db.clone(),
         is_file: true,
         wal_dir: None,
         way: Way::Plain,
@@ -103,13 +105,14 @@ fn add_steps_to_save_db_sent_by_leader(
     };
     let why_save = "save the db that this member received from the leader, unless another member \
         has the same data. If the cluster is still running, just start the member instead";
-    steps.push(step(why_save, gathered.command_line(&save)));
+    steps.push(step(why_save, context.command_line(&save)));
 
     let why_check = "check the saved db. This command prints restore instructions";
-    steps.push(step(why_check, gathered.command_line(&Task::diagnose_alone(output))));
+    steps.push(step(why_check, context.command_line(&Task::diagnose_alone(output))));
 }
 
-fn list_readable_data_step(gathered: &Gathered<'_>, input: &Facts) -> Step {
+/// Returns the step that lists what a salvage of `input` would save, without writing anything.
+fn list_readable_data_step(context: &Gathered<'_>, input: &Facts) -> Step {
     let dry_run = Task::SurveySalvage {
         input: input.path.clone(),
         wal_dir: input.given_wal_dir.clone(),
@@ -117,19 +120,19 @@ fn list_readable_data_step(gathered: &Gathered<'_>, input: &Facts) -> Step {
     };
     let why = "list what can still be read from these files. If you have intact backups, restore \
         the newest one instead";
-    step(why, gathered.command_line(&dry_run))
+    step(why, context.command_line(&dry_run))
 }
 
 /// Returns a `doctor` step for each state that the user can choose to recover, limited to the
 /// inputs of that state. A state that uses all inputs gets no step, because that check would repeat
 /// this answer.
-pub(super) fn check_each_recovery_alternative_steps(
-    gathered: &Gathered<'_>,
-    checked: &CheckedRecoveryDecision,
+pub(super) fn check_each_choice_steps(
+    context: &Gathered<'_>,
+    decision: &CheckedRecoveryDecision,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
-    for choice in &checked.recoveries_to_choose_from {
-        let omits_an_input = choice.inputs_for_recover_command.len() < gathered.facts.len();
+    for choice in &decision.recoveries_to_choose_from {
+        let omits_an_input = choice.inputs_for_recover_command.len() < context.facts.len();
         if omits_an_input {
             let why = format!(
                 "check {} alone if you want to continue with that data. Keep copies of the other \
@@ -138,8 +141,8 @@ pub(super) fn check_each_recovery_alternative_steps(
             );
             steps.push(step_with_loss_warning(
                 why,
-                gathered.command_line(&doctor_task_limited_to(
-                    gathered,
+                context.command_line(&doctor_task_limited_to(
+                    context,
                     &choice.inputs_for_recover_command,
                 )),
             ));
@@ -148,9 +151,11 @@ pub(super) fn check_each_recovery_alternative_steps(
     steps
 }
 
-fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> Task {
+/// Returns the `doctor` task for the `selected` inputs. A data dir that contains another input is
+/// replaced by its `member` directory, so that the other input is not found again.
+fn doctor_task_limited_to(context: &Gathered<'_>, selected: &[InputIndex]) -> Task {
     let contains_rejected_input = |dir: &Path| {
-        gathered
+        context
             .facts
             .with_input_indexes()
             .any(|(index, input)| !selected.contains(&index) && input.path.starts_with(dir))
@@ -158,7 +163,7 @@ fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> T
 
     let mut paths = Vec::new();
     let mut wal_dirs = Vec::new();
-    for input in selected.iter().filter_map(|index| gathered.facts.for_input(*index)) {
+    for input in selected.iter().filter_map(|index| context.facts.for_input(*index)) {
         let member_dir = input.path.join("member");
         // A rejected input may lie in a chosen data dir, beside `member`.
         let is_data_dir_with_rejected_input =
@@ -176,8 +181,8 @@ fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> T
 /// Adds the step that saves the writes made since a restore, if only the WAL of the restored
 /// `member` is left. A restore puts the older keys only into the db, so the WAL cannot supply them.
 /// `input_number` makes the output file name unique.
-fn add_writes_since_restore_step(
-    gathered: &Gathered<'_>,
+fn add_post_restore_step(
+    context: &Gathered<'_>,
     input_number: usize,
     member: &Facts,
     steps: &mut Vec<Step>,
@@ -189,25 +194,23 @@ fn add_writes_since_restore_step(
 
     let output = PathBuf::from(format!("written-since-restore-{input_number}.db"));
     let save = Task::save_data_dir(member, Way::FromWal, output);
-    let warning_about_writes_needing_older_keys =
-        member.log.as_ref().map(LogFacts::dependent_writes_warning).unwrap_or_default();
+    let warning = member.log.as_ref().map(LogFacts::dependent_writes_warning).unwrap_or_default();
     let why = format!(
         "save the writes made to {} since the restore. The result omits older keys, which exist \
          only in the original backup. To recover those keys too, specify that backup as an \
-         additional input{warning_about_writes_needing_older_keys}",
+         additional input{warning}",
         member.path.display()
     );
-    steps.push(step_with_loss_warning(why, gathered.command_line(&save)));
+    steps.push(step_with_loss_warning(why, context.command_line(&save)));
 }
 
-/// `salvage` refuses a name that implies compression or encryption, so only `.db` stays.
+/// Returns the name for the salvaged copy of `input`. `salvage` refuses a name that implies
+/// compression or encryption, so a file keeps its extension only if that is `.db`.
 fn salvage_output_name(input: &Path) -> PathBuf {
     let name = input.file_name().map_or("member".into(), |name| name.to_string_lossy());
-    let may_imply_compression_or_encryption = || !input.is_dir() && !name.ends_with(".db");
+    let has_other_extension = || !input.is_dir() && !name.ends_with(".db");
     match name.split_once('.') {
-        Some((stem, _extensions)) if may_imply_compression_or_encryption() => {
-            format!("salvaged-{stem}.db").into()
-        }
+        Some((stem, _extensions)) if has_other_extension() => format!("salvaged-{stem}.db").into(),
         _ => format!("salvaged-{name}").into(),
     }
 }

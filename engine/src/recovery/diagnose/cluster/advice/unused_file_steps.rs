@@ -15,15 +15,17 @@ use crate::{
     recovery::diagnose::cluster::comparison::{facts::Facts, given::RecoverySettings},
 };
 
+/// Adds steps that check each unused file with data that its member lacks, unless the file was
+/// examined already or is superseded. Only the inputs that the user named directly are considered.
 pub(super) fn add_unused_file_steps(
-    gathered: &Gathered<'_>,
+    context: &Gathered<'_>,
     user_options: &RecoverySettings,
     steps: &mut Vec<Step>,
 ) {
-    let arguments = user_options.paths_as_given(gathered.facts);
+    let arguments = user_options.paths_as_given(context.facts);
     let is_argument = |input: &&Facts| arguments.iter().any(|argument| argument.path == input.path);
-    for data_dir in gathered.facts.iter().filter(is_argument) {
-        let advisor = UnusedFileAdvisor { gathered, user_options, data_dir };
+    for data_dir in context.facts.iter().filter(is_argument) {
+        let advisor = UnusedFileAdvisor { context, user_options, data_dir };
         for unused_file in &data_dir.strays {
             if !advisor.was_already_examined(unused_file) && !advisor.is_superseded(unused_file) {
                 advisor.add_check_steps(unused_file, steps);
@@ -32,28 +34,34 @@ pub(super) fn add_unused_file_steps(
     }
 }
 
+/// Builds the steps for the unused files of one input.
 struct UnusedFileAdvisor<'a> {
-    gathered: &'a Gathered<'a>,
+    context: &'a Gathered<'a>,
     user_options: &'a RecoverySettings,
     /// The input with which the files were found.
     data_dir: &'a Facts,
 }
 
 impl UnusedFileAdvisor<'_> {
+    /// Whether `unused_file` is an input itself, or a db in a folder from which a backup was
+    /// chosen.
     fn was_already_examined(&self, unused_file: &Stray) -> bool {
         let is_db = matches!(unused_file.kind, StrayKind::Db(_));
-        let is_chosen_backup_of_same_folder = |input: &Facts| {
+        let is_chosen_sibling = |input: &Facts| {
             input.has(Code::BackupChosen) && input.path.parent() == unused_file.path.parent()
         };
-        self.gathered.facts.iter().any(|input| {
-            let was_compared_with_chosen_backup = is_db && is_chosen_backup_of_same_folder(input);
-            input.path == unused_file.path || was_compared_with_chosen_backup
+        self.context.facts.iter().any(|input| {
+            let was_compared = is_db && is_chosen_sibling(input);
+            input.path == unused_file.path || was_compared
         })
     }
 
+    /// Whether other files reach at least as far as `unused_file`. That is a newer db or a trusted
+    /// input for a db, and another member's trusted WAL for a segment. A data dir is never
+    /// superseded.
     fn is_superseded(&self, unused_file: &Stray) -> bool {
         let trusted_inputs =
-            self.gathered.inputs().filter(ComparedInput::has_trusted_wal).map(|input| input.facts);
+            self.context.inputs().filter(ComparedInput::has_trusted_wal).map(|input| input.facts);
         match unused_file.kind {
             StrayKind::Db(revision) => {
                 let is_newer_db =
@@ -63,19 +71,20 @@ impl UnusedFileAdvisor<'_> {
                         .filter_map(Facts::recoverable_state)
                         .any(|state| state.revision >= revision)
             }
-            StrayKind::Log { lacking: entries_missing_from_own_wal, .. } => {
+            StrayKind::Log { lacking: missing_range, .. } => {
                 let other_members =
                     trusted_inputs.filter(|input| input.member != self.data_dir.member);
                 let mut other_wals = other_members.filter_map(|input| input.log.as_ref());
                 other_wals.any(|wal| {
-                    entries_missing_from_own_wal
-                        .is_none_or(|(_, last_index)| wal.last().index >= last_index)
+                    missing_range.is_none_or(|(_, last_index)| wal.last().index >= last_index)
                 })
             }
             StrayKind::DataDir(_) => false,
         }
     }
 
+    /// Adds the steps that repeat the diagnosis with `unused_file`. A WAL segment gets none if its
+    /// original name is unknown.
     fn add_check_steps(&self, unused_file: &Stray, steps: &mut Vec<Step>) {
         let path = unused_file.path.display();
         let reason = format!("it contains data missing from {}", self.data_dir.path.display());
@@ -83,7 +92,7 @@ impl UnusedFileAdvisor<'_> {
             // It may continue the history of the dirs.
             StrayKind::Db(_) => {
                 let why = format!("check {path} too, because {reason}");
-                steps.push(step(why, doctor_command_with_file(self.gathered, &unused_file.path)));
+                steps.push(step(why, doctor_command_with_file(self.context, &unused_file.path)));
             }
             StrayKind::DataDir(_) => {
                 let why = format!(
@@ -104,6 +113,8 @@ impl UnusedFileAdvisor<'_> {
         }
     }
 
+    /// Adds the steps that check an unused WAL `segment`. If it has its original name and lies in
+    /// another directory, that is checked as the WAL dir. Otherwise the segment is put back first.
     fn add_wal_segment_steps(&self, segment: &Path, original_name: &str, steps: &mut Vec<Step>) {
         let other_wal_dir =
             segment.parent().filter(|dir| Some(*dir) != self.data_dir.wal_dir.as_deref());
@@ -124,7 +135,8 @@ impl UnusedFileAdvisor<'_> {
         }
     }
 
-    /// The segment is moved back only in a copy of its directory, so the original stays unchanged.
+    /// Returns the steps that put `segment` back into the WAL dir as `original_name`, and check the
+    /// result. They work on a copy of the enclosing directory, so the original stays unchanged.
     fn put_segment_back_steps(&self, segment: &Path, original_name: &str) -> Option<[Step; 2]> {
         let data_dir = self.data_dir;
         let enclosing_dir = data_dir
@@ -160,8 +172,7 @@ impl UnusedFileAdvisor<'_> {
         );
 
         let check_command = if *enclosing_dir == data_dir.path {
-            let new_wal_dir = None;
-            self.doctor_command_using(&copy, new_wal_dir)
+            self.doctor_command_using(&copy, None)
         } else {
             self.doctor_command_using(&data_dir.path, Some(&copy))
         };
@@ -171,7 +182,7 @@ impl UnusedFileAdvisor<'_> {
 
     /// Repeats the diagnosis with other paths in place of this data dir and its WAL dir.
     fn doctor_command_using(&self, new_data_dir: &Path, new_wal_dir: Option<&Path>) -> String {
-        let mut task = doctor_task_with_replacements(self.gathered, self.user_options, |input| {
+        let mut task = doctor_task_with_replacements(self.context, self.user_options, |input| {
             (input.path == self.data_dir.path).then(|| new_data_dir.to_owned())
         });
         if let Some(new_wal_dir) = new_wal_dir
@@ -179,14 +190,15 @@ impl UnusedFileAdvisor<'_> {
         {
             *wal_dirs = self.wal_dir_arguments_using(new_wal_dir);
         }
-        self.gathered.command_line(&task)
+        self.context.command_line(&task)
     }
 
-    /// If one data dir gets a WAL dir argument, each of them needs one.
+    /// Returns the WAL dir arguments, with `new_wal_dir` for this data dir. If one data dir gets
+    /// such an argument, each of them needs one.
     fn wal_dir_arguments_using(&self, new_wal_dir: &Path) -> Vec<PathBuf> {
-        let arguments = self.user_options.paths_as_given(self.gathered.facts);
+        let arguments = self.user_options.paths_as_given(self.context.facts);
         let mut wal_dirs = Vec::new();
-        for input in self.gathered.facts {
+        for input in self.context.facts {
             let is_argument = arguments.iter().any(|argument| argument.path == input.path);
             if input.path == self.data_dir.path {
                 wal_dirs.push(new_wal_dir.to_owned());

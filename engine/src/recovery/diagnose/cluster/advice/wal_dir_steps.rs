@@ -1,4 +1,4 @@
-//! The step if logs are missing: a server can keep its log outside its data dir.
+//! The advice for data dirs without a WAL, which etcd may keep in another directory.
 
 use super::{
     context::Gathered,
@@ -10,8 +10,8 @@ use crate::{
     recovery::diagnose::{Verdict, cluster::comparison::facts::Facts},
 };
 
-/// Whether this is a data dir without a log. In an empty one nothing is missing: a server that
-/// never joined its cluster leaves no log.
+/// Whether `input` is a data dir whose WAL is missing. An empty dir does not count, because a
+/// server that never joined its cluster leaves no WAL.
 pub(super) fn lacks_wal(input: &Facts) -> bool {
     input.has(Code::WalMissing) && input.is_data_dir() && input.verdict() != Some(Verdict::Empty)
 }
@@ -19,18 +19,18 @@ pub(super) fn lacks_wal(input: &Facts) -> bool {
 /// Returns the instruction to remove `--wal-dir` before starting on a recovered data dir, which
 /// contains its own WAL. Returns `None` unless an input had a separate WAL dir, or lacks its WAL
 /// and so may have had one.
-pub(super) fn unset_wal_dir_instruction(gathered: &Gathered<'_>) -> Option<&'static str> {
+pub(super) fn unset_wal_dir_instruction(context: &Gathered<'_>) -> Option<&'static str> {
     let may_have_separate_wal = |input: &Facts| input.given_wal_dir.is_some() || lacks_wal(input);
     let action = "remove --wal-dir from the unit or manifest, unless you put the recovered \
         member/wal directory at that path";
-    gathered.facts.iter().any(may_have_separate_wal).then_some(action)
+    context.facts.iter().any(may_have_separate_wal).then_some(action)
 }
 
 /// Returns the step that repeats the diagnosis with a placeholder for the WAL directory of each
 /// data dir that lacks its WAL, or `None` if none does. etcd may have kept the WAL elsewhere, and
 /// finding it can save acknowledged writes.
-pub(super) fn find_missing_wals_step(gathered: &Gathered<'_>) -> Option<Step> {
-    let dirs_without_wal: Vec<String> = gathered
+pub(super) fn find_missing_wals_step(context: &Gathered<'_>) -> Option<Step> {
+    let dirs_without_wal: Vec<String> = context
         .data_dirs()
         .filter(|dir| lacks_wal(dir))
         .map(|dir| dir.path.display().to_string())
@@ -39,16 +39,16 @@ pub(super) fn find_missing_wals_step(gathered: &Gathered<'_>) -> Option<Step> {
         return None;
     }
 
-    let is_single_data_dir = gathered.data_dirs().count() == 1;
+    let is_single_data_dir = context.data_dirs().count() == 1;
     let mut wal_dirs = Vec::new();
-    for (number, data_dir) in (1_usize..).zip(gathered.data_dirs()) {
+    for (number, data_dir) in (1_usize..).zip(context.data_dirs()) {
         wal_dirs.push(match &data_dir.wal_dir {
             Some(wal_dir) if !lacks_wal(data_dir) => wal_dir.clone(),
             _ if is_single_data_dir => "/path/to/wal".into(),
             _ => format!("/path/to/wal-{number}").into(),
         });
     }
-    let doctor = Task::Doctor { paths: gathered.input_paths(), wal_dirs };
+    let doctor = Task::Doctor { paths: context.input_paths(), wal_dirs };
 
     let is_singular = dirs_without_wal.len() == 1;
     let wals = if is_singular { "WAL" } else { "WALs" };
@@ -59,5 +59,5 @@ pub(super) fn find_missing_wals_step(gathered: &Gathered<'_>) -> Option<Step> {
          with {directories}",
         joined_with_and(&dirs_without_wal)
     );
-    Some(step(why, gathered.command_line(&doctor)))
+    Some(step(why, context.command_line(&doctor)))
 }
