@@ -19,6 +19,7 @@ pub fn dir_with_wal_of(db: &Path) -> Option<PathBuf> {
     Some(if member.ends_with("member") { parent_or_current_dir(&member) } else { member })
 }
 
+/// Returns the member dir of `db`, if that path ends with `snap/db` and the member may have a WAL.
 fn member_with_wal(db: &Path) -> Option<PathBuf> {
     let snap_dir = db.parent().filter(|_| db.ends_with(MemberFile::DB))?;
     let member = parent_or_current_dir(snap_dir);

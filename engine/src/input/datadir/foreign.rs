@@ -1,4 +1,5 @@
-//! Recognises files that are not etcd databases: files given by mistake, or that must be unpacked first.
+//! Recognises files that are not etcd databases: files given by mistake, or that must be unpacked
+//! first.
 
 use std::path::Path;
 
@@ -13,7 +14,10 @@ use crate::{
     formats::{magic::Magic, snapfile, wal},
 };
 
-/// A file that is not a database.
+/// The length of the header of a bbolt page.
+const PAGE_HEADER_LEN: usize = 16;
+
+/// Describes a file that is not a database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Foreign {
@@ -38,17 +42,17 @@ enum Class {
     Other,
 }
 
-/// What the user should do with a file that is not a database.
+/// Says what the user should do with a file that is not a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
-    /// Unpack it with this command. `FILE` is replaced by its path. Most programs only accept a file without their
-    /// suffix if they read it from standard input.
+    /// Unpack it with this command. `FILE` is replaced by its path. Most programs only accept a
+    /// file without their suffix if they read it from standard input.
     Unpack(&'static str),
     /// Decrypt it with this command.
     Decrypt(&'static str),
     /// It is part of a member, so name the data dir instead.
     NameDataDir,
-    /// Other advice.
+    /// Follow this advice, in which `FILE` stands for the path.
     Other(&'static str),
 }
 
@@ -61,7 +65,7 @@ impl Foreign {
         Self { class, ..Self::new(name, advice) }
     }
 
-    /// Whether it is a segment of a WAL.
+    /// Returns whether the file is a WAL segment.
     pub fn is_segment(&self) -> bool {
         self.class == Class::WalSegment
     }
@@ -71,7 +75,7 @@ impl Foreign {
         self.class == Class::Supported
     }
 
-    /// What it is, with its first words.
+    /// Describes the file in a phrase, which quotes its first words if it is a text file.
     pub(crate) fn in_words(&self) -> String {
         let says = self.says.as_ref().map(|says| format!(", which says {says:?}"));
         let name = if self.class == Class::Empty { "nothing (0 bytes)" } else { self.name };
@@ -83,12 +87,12 @@ impl Foreign {
         self.class == Class::UnusableData || !matches!(self.advice, Advice::Other(_))
     }
 
-    /// A sentence that describes the file at `path` and says what to do with it. `data_dir` is the data dir that
-    /// contains it.
+    /// Returns a sentence that describes the file at `path` and says what to do with it. `data_dir`
+    /// is the data dir that contains it.
     pub fn sentence(&self, path: &Path, data_dir: Option<&Path>) -> String {
-        let quoted = shell::quote(shell::operand(path));
+        let quoted_path = shell::quote(shell::operand(path));
         let command = |verb: &str, command: &str| {
-            format!("{verb} it first with `{}`", command.replace("FILE", &quoted))
+            format!("{verb} it first with `{}`", command.replace("FILE", &quoted_path))
         };
         let advice = match (self.advice, data_dir) {
             (Advice::Unpack(unpack), _) => command("unpack", unpack),
@@ -100,7 +104,7 @@ impl Foreign {
                 "pass the data dir instead (the directory containing member/snap and member/wal)"
                     .to_owned()
             }
-            (Advice::Other(words), _) => words.replace("FILE", &quoted),
+            (Advice::Other(words), _) => words.replace("FILE", &quoted_path),
         };
         let says = self.says.as_ref().map(|says| format!("; it says {says:?}")).unwrap_or_default();
         let path = path.display();
@@ -108,34 +112,38 @@ impl Foreign {
     }
 }
 
-/// Recognises a file that is not a database by its content. `bytes` is the whole file or its beginning. Returns `None`
-/// if the format is unknown.
+/// Recognises a file that is not a database by its content. `bytes` is the whole file or its
+/// beginning. Returns `None` if the format is unknown.
 pub fn foreign(bytes: &[u8]) -> Option<Foreign> {
     if bytes.is_empty() {
-        return Some(Foreign::of_class(Class::Empty, "empty (0 bytes)", Advice::Other(EMPTY)));
+        return Some(Foreign::of_class(
+            Class::Empty,
+            "empty (0 bytes)",
+            Advice::Other(EMPTY_ADVICE),
+        ));
     }
-    packed(bytes)
-        .or_else(|| raft(bytes))
-        .or_else(|| text(bytes))
-        .or_else(|| in_transit(bytes))
+    recognise_packed(bytes)
+        .or_else(|| recognise_raft_file(bytes))
+        .or_else(|| recognise_text(bytes))
+        .or_else(|| recognise_transfer_damage(bytes))
         .or_else(|| {
             let blank = is_blank(bytes);
-            blank.then_some(Foreign::new("nothing but zeros", Advice::Other(ZEROS)))
+            blank.then_some(Foreign::new("nothing but zeros", Advice::Other(ZEROS_ADVICE)))
         })
 }
 
-const EMPTY: &str = "the copy or download stopped before writing any data, so look for another copy (`etcdctl snapshot save` writes to NAME.part and renames the file only on completion)";
-const ZEROS: &str =
+const EMPTY_ADVICE: &str = "the copy or download stopped before writing any data, so look for another copy (`etcdctl snapshot save` writes to NAME.part and renames the file only on completion)";
+const ZEROS_ADVICE: &str =
     "disk space was allocated, but the data was lost or never written; look for another copy";
-const SQLITE: &str = "k3s keeps its data in SQLite (kine) unless it runs etcd. Copy the database with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
-const ANSWERED: &str =
+const SQLITE_ADVICE: &str = "k3s keeps its data in SQLite (kine) unless it runs etcd. Copy the database with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
+const ERROR_PAGE_ADVICE: &str =
     "a server returned this response instead of the requested file; retry the download";
-const RECODED: &str = "PowerShell's `>` or `|` re-encoded the file as text, which cannot be undone; copy the original again with `kubectl cp`, `scp` or `cmd /c`";
-const PART: &str = "put all parts in one directory with their original `split` names, or concatenate them in order with `cat`";
-const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.decompress(sys.stdin.buffer.read()))' < FILE > OUT";
+const RECODED_ADVICE: &str = "PowerShell's `>` or `|` re-encoded the file as text, which cannot be undone; copy the original again with `kubectl cp`, `scp` or `cmd /c`";
+const SPLIT_PART_ADVICE: &str = "put all parts in one directory with their original `split` names, or concatenate them in order with `cat`";
+const UNPACK_ZLIB_COMMAND: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.decompress(sys.stdin.buffer.read()))' < FILE > OUT";
 
-/// Compressed and encrypted files, archives, and other databases.
-fn packed(bytes: &[u8]) -> Option<Foreign> {
+/// Recognises compressed and encrypted files, archives, and SQLite databases.
+fn recognise_packed(bytes: &[u8]) -> Option<Foreign> {
     use Advice::{Decrypt, Other, Unpack};
     if let Some(magic) = Magic::of(bytes) {
         let (class, name, advice) = match magic {
@@ -154,7 +162,7 @@ fn packed(bytes: &[u8]) -> Option<Foreign> {
                 "OpenSSL-encrypted",
                 Decrypt("openssl enc -d -CIPHER -pbkdf2 -in FILE -out OUT"),
             ),
-            Magic::Sqlite => (Class::UnusableData, "an SQLite database", Other(SQLITE)),
+            Magic::Sqlite => (Class::UnusableData, "an SQLite database", Other(SQLITE_ADVICE)),
             Magic::Luks => (
                 Class::Other,
                 "a LUKS-encrypted volume",
@@ -166,107 +174,145 @@ fn packed(bytes: &[u8]) -> Option<Foreign> {
     if is_tar(bytes) {
         return Some(Foreign::of_class(Class::Supported, "a tar file", Unpack("tar -xf FILE")));
     }
-    if let Some(name) = open_pgp(bytes) {
+    if let Some(name) = recognise_open_pgp(bytes) {
         return Some(Foreign::new(name, Decrypt("gpg --output OUT --decrypt FILE")));
     }
-    // A window of 32 KiB and one of the four levels that zlib writes. The check bits make the first two bytes a
-    // multiple of 31.
-    let zlib = matches!(bytes, [0x78, 0x01 | 0x5e | 0x9c | 0xda, block, ..] if block & 6 != 6);
-    zlib.then_some(Foreign::of_class(Class::Supported, "zlib-compressed", Unpack(PYTHON)))
+
+    // A zlib header names a window of 32 KiB and one of four levels, and its check bits make the
+    // two bytes a multiple of 31. The first deflate block must not have the reserved type 3.
+    let is_zlib = matches!(bytes, [0x78, 0x01 | 0x5e | 0x9c | 0xda, block, ..] if block & 6 != 6);
+    is_zlib.then_some(Foreign::of_class(
+        Class::Supported,
+        "zlib-compressed",
+        Unpack(UNPACK_ZLIB_COMMAND),
+    ))
 }
 
-/// Whether `bytes` is a tar archive. A database in it may seem to be a damaged one that begins with the archive, because
-/// its first page can be where the second page of another database is.
+/// Returns whether `bytes` begins with a tar header. A tar file that contains a database can be
+/// mistaken for a damaged database, because the first page in it can lie where a second meta page
+/// is expected.
 pub(crate) fn is_tar(bytes: &[u8]) -> bool {
-    const HEADER: usize = 512;
-    const CHECKSUM: std::ops::Range<usize> = 148..156;
-    let Some(header) = bytes.get(..HEADER) else { return false };
-    let stored = header.get(CHECKSUM).and_then(|field| {
+    const HEADER_LEN: usize = 512;
+    const CHECKSUM_FIELD: std::ops::Range<usize> = 148..156;
+    let Some(header) = bytes.get(..HEADER_LEN) else { return false };
+    let stored_sum = header.get(CHECKSUM_FIELD).and_then(|field| {
         let digits = str::from_utf8(field).ok()?.trim_matches(['\0', ' ']);
         u32::from_str_radix(digits, 8).ok()
     });
+
     // The checksum is the sum of all bytes, with spaces in its own place.
-    let byte = |(at, byte): (usize, &u8)| if CHECKSUM.contains(&at) { b' ' } else { *byte };
-    let sum = header.iter().enumerate().map(byte).map(u32::from).sum::<u32>();
-    stored == Some(sum)
+    let blank_checksum =
+        |(offset, byte): (usize, &u8)| if CHECKSUM_FIELD.contains(&offset) { b' ' } else { *byte };
+    let sum = header.iter().enumerate().map(blank_checksum).map(u32::from).sum::<u32>();
+    stored_sum == Some(sum)
 }
 
 /// Recognises a binary OpenPGP message by its first packet (RFC 9580).
-fn open_pgp(bytes: &[u8]) -> Option<&'static str> {
-    let first = *bytes.first()?;
-    let (tag, length) = match first {
+fn recognise_open_pgp(bytes: &[u8]) -> Option<&'static str> {
+    const PUBLIC_KEY_SESSION_KEY: u8 = 1;
+    const SYMMETRIC_SESSION_KEY: u8 = 3;
+    const ONE_PASS_SIGNATURE: u8 = 4;
+    const COMPRESSED_DATA: u8 = 8;
+
+    let first_byte = *bytes.first()?;
+    let (tag, length_bytes) = match first_byte {
+        // In the current format, the second byte says how long the length field is.
         0xc0.. => {
-            let length = match *bytes.get(1)? {
+            let length_bytes = match *bytes.get(1)? {
                 192..=223 => 2,
                 255 => 5,
                 _ => 1,
             };
-            (first & 0x3f, length)
+            (first_byte & 0x3f, length_bytes)
         }
+        // In the legacy format, the lowest two bits say that.
         0x80.. => {
-            let length = match first & 3 {
+            let length_bytes = match first_byte & 3 {
                 0 => 1,
                 1 => 2,
                 2 => 4,
                 _ => 0,
             };
-            (first >> 2 & 0xf, length)
+            (first_byte >> 2 & 0xf, length_bytes)
         }
         _ => return None,
     };
-    let body = bytes.get(1 + length..)?;
+
+    let body = bytes.get(1 + length_bytes..)?;
     match (tag, body) {
-        // Session keys for a recipient, or for a passphrase: version and algorithm.
-        (1, [3, _, _, _, _, _, _, _, _, 1..=3 | 16 | 18 | 25 | 26, ..])
-        | (3, [4..=6, 1..=13, ..]) => Some("GPG-encrypted"),
-        // Compressed data with its algorithm, or the start of a signed message.
-        (8, [0..=3, ..]) | (4, [3, 0 | 1, ..]) => Some("a GPG message"),
+        // A session key, for a recipient or a passphrase, must have a known version and algorithm.
+        (PUBLIC_KEY_SESSION_KEY, [3, _, _, _, _, _, _, _, _, 1..=3 | 16 | 18 | 25 | 26, ..])
+        | (SYMMETRIC_SESSION_KEY, [4..=6, 1..=13, ..]) => Some("GPG-encrypted"),
+        // Compressed data begins with its algorithm, and a signed message with a version and a
+        // type.
+        (COMPRESSED_DATA, [0..=3, ..]) | (ONE_PASS_SIGNATURE, [3, 0 | 1, ..]) => {
+            Some("a GPG message")
+        }
         _ => None,
     }
 }
 
-/// Backups that lost something on their way.
-fn in_transit(bytes: &[u8]) -> Option<Foreign> {
-    // In UTF-8, the first bytes of bbolt's magic become replacement characters or letters.
-    let magic =
-        bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).get(16..).unwrap_or_default();
+/// Recognises a backup that a transfer has converted to text, and a later part of a split file.
+fn recognise_transfer_damage(bytes: &[u8]) -> Option<Foreign> {
+    // A conversion to text turns the first two bytes of bbolt's magic number, which follows the
+    // page header, into replacement characters, letters or question marks.
+    let magic = bytes
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(bytes)
+        .get(PAGE_HEADER_LEN..)
+        .unwrap_or_default();
     let is_recoded = ["\u{fffd}\u{fffd}\u{c}", "\u{ed}\u{da}\u{c}", "??\u{c}"]
         .iter()
-        .any(|it| magic.starts_with(it.as_bytes()));
+        .any(|recoded| magic.starts_with(recoded.as_bytes()));
+
     let (class, name, advice) = match bytes {
-        [0xff, 0xfe, ..] => (Class::UnusableData, "UTF-16 text", RECODED),
-        _ if is_recoded => (Class::UnusableData, "a snapshot that was converted to text", RECODED),
-        _ if is_later_part(bytes) => (Class::Other, "a later part of a split file", PART),
+        [0xff, 0xfe, ..] => (Class::UnusableData, "UTF-16 text", RECODED_ADVICE),
+        _ if is_recoded => {
+            (Class::UnusableData, "a snapshot that was converted to text", RECODED_ADVICE)
+        }
+        _ if is_later_part(bytes) => {
+            (Class::Other, "a later part of a split file", SPLIT_PART_ADVICE)
+        }
         _ => return None,
     };
     Some(Foreign::of_class(class, name, Advice::Other(advice)))
 }
 
-/// Whether the first leaf of records in `bytes` has an id that belongs further back in a file.
+/// Returns whether `bytes` lacks the beginning of a db. That shows in the first leaf page with
+/// etcd's records, whose page id then belongs to a larger offset than the one it has.
 fn is_later_part(bytes: &[u8]) -> bool {
-    const HEAD: usize = 1 << 20;
-    let head = bytes.get(..HEAD).unwrap_or(bytes);
-    let leaf = |flags: usize| {
-        let start = flags.checked_sub(8)?;
+    const HEAD_BYTES: usize = 1 << 20;
+    const USUAL_PAGE_SIZE: u64 = 4096;
+    const LEAF_FLAGS: [u8; 2] = [2, 0];
+    const FLAGS_OFFSET: usize = 8;
+    const COUNT_OFFSET: usize = 10;
+    const ELEMENT_LEN: u32 = 16;
+
+    let head = bytes.get(..HEAD_BYTES).unwrap_or(bytes);
+    let is_displaced_leaf = |flags_offset: usize| {
+        let start = flags_offset.checked_sub(FLAGS_OFFSET)?;
         let page = Raw::new(head.get(start..)?);
-        let (id, count) = (page.u64_le(0)?, u32::from(page.u16_le(10)?));
-        // The first element is no bucket, follows the table, and has a revision as its key.
-        let first = (page.u32_le(16)?, page.u32_le(20)?, page.u32_le(24)?);
-        let is_leaf = count > 0 && matches!(first, (0, at, 17 | 18) if at == 16 * count);
-        (is_leaf && id < 1 << 32).then(|| id * 4096 > start as u64)
+        let (id, count) = (page.u64_le(0)?, u32::from(page.u16_le(COUNT_OFFSET)?));
+        // The flags, key offset and key length of the first element must show that it is no bucket,
+        // that its key follows the element table, and that this key is a revision.
+        let element = (page.u32_le(16)?, page.u32_le(20)?, page.u32_le(24)?);
+        let is_leaf = count > 0
+            && matches!(element, (0, key_offset, 17 | 18) if key_offset == ELEMENT_LEN * count);
+        (is_leaf && id < 1 << 32).then(|| id * USUAL_PAGE_SIZE > start as u64)
     };
-    memchr::memmem::find_iter(head, &[2, 0]).find_map(leaf) == Some(true)
+    memchr::memmem::find_iter(head, &LEAF_FLAGS).find_map(is_displaced_leaf) == Some(true)
 }
 
-/// Other files of a member.
-fn raft(bytes: &[u8]) -> Option<Foreign> {
+/// Recognises a WAL segment or a snapfile.
+fn recognise_raft_file(bytes: &[u8]) -> Option<Foreign> {
     /// Snapfiles are smaller than this. A file must be read completely to recognise one.
-    const LARGE: usize = 64 << 20;
-    let first = wal::records(bytes).next();
-    if first.is_some_and(|record| record.is_ok_and(|record| record.kind == wal::Kind::CRC)) {
+    const MAX_SNAPFILE_BYTES: usize = 64 << 20;
+
+    let first_record = wal::records(bytes).next();
+    if first_record.is_some_and(|record| record.is_ok_and(|record| record.kind == wal::Kind::CRC)) {
         return Some(Foreign::of_class(Class::WalSegment, "a WAL segment", Advice::NameDataDir));
     }
-    if bytes.len() <= LARGE && snapfile::decode(bytes).is_ok() {
+    if bytes.len() <= MAX_SNAPFILE_BYTES && snapfile::decode(bytes).is_ok() {
         return Some(Foreign::new(
             "a raft snapshot (a .snap file without v3 keys)",
             Advice::NameDataDir,
@@ -275,11 +321,12 @@ fn raft(bytes: &[u8]) -> Option<Foreign> {
     None
 }
 
-/// Text files: ASCII-armoured or encoded files, and error pages that a server sends instead of a file.
-fn text(bytes: &[u8]) -> Option<Foreign> {
+/// Recognises text files, such as ASCII-armoured or encoded files, and the error pages that a
+/// server sends instead of a file.
+fn recognise_text(bytes: &[u8]) -> Option<Foreign> {
     use Advice::{Decrypt, Other, Unpack};
-    const HEAD: usize = 4096;
-    let head = bytes.get(..HEAD).unwrap_or(bytes);
+    const HEAD_BYTES: usize = 4096;
+    let head = bytes.get(..HEAD_BYTES).unwrap_or(bytes);
     let head = match std::str::from_utf8(head) {
         Ok(text) => text,
         // The last character may be cut off.
@@ -292,87 +339,103 @@ fn text(bytes: &[u8]) -> Option<Foreign> {
     if head.is_empty() || head.contains(|c: char| c.is_control() && !c.is_whitespace()) {
         return None;
     }
-    let starts =
-        |with: &str| head.get(..with.len()).is_some_and(|start| start.eq_ignore_ascii_case(with));
+
+    let has_prefix = |prefix: &str| {
+        head.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+    };
     let (name, advice) = match () {
-        () if starts("-----BEGIN AGE ENCRYPTED FILE-----") => {
+        () if has_prefix("-----BEGIN AGE ENCRYPTED FILE-----") => {
             let advice = Decrypt("age --decrypt -i KEY -o OUT FILE");
             return Some(Foreign::of_class(Class::Supported, "age-encrypted", advice));
         }
-        () if starts("-----BEGIN PGP MESSAGE-----") => {
+        () if has_prefix("-----BEGIN PGP MESSAGE-----") => {
             ("GPG-encrypted", Decrypt("gpg --output OUT --decrypt FILE"))
         }
-        () if starts("-----BEGIN ") => (
+        () if has_prefix("-----BEGIN ") => (
             "a PEM file",
             Other("the file contains a key, a certificate or other cryptographic data"),
         ),
-        () if starts("<!doctype html") || starts("<html") => ("an HTML page", Other(ANSWERED)),
-        () if starts("<?xml") || starts("<error") => ("an XML document", Other(ANSWERED)),
-        () if starts("version https://git-lfs") => {
+        () if has_prefix("<!doctype html") || has_prefix("<html") => {
+            ("an HTML page", Other(ERROR_PAGE_ADVICE))
+        }
+        () if has_prefix("<?xml") || has_prefix("<error") => {
+            ("an XML document", Other(ERROR_PAGE_ADVICE))
+        }
+        () if has_prefix("version https://git-lfs") => {
             ("a Git LFS pointer", Other("`git lfs pull` fetches the file"))
         }
         () if is_encoded(head, |byte| byte.is_ascii_hexdigit()) => {
             ("hexadecimal text", Unpack("xxd -r -p FILE OUT"))
         }
         () if is_encoded(head, |byte| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte))
-            && decodes(head) =>
+            && starts_with_base64(head) =>
         {
             ("base64 text", Unpack("base64 -d FILE > OUT"))
         }
-        () if starts("{") || starts("[") => {
+        () if has_prefix("{") || has_prefix("[") => {
             ("JSON text", Other("the file was not created by `etcdctl snapshot save`"))
         }
         () => ("a text file", Other("the file was not created by `etcdctl snapshot save`")),
     };
-    let encoded = matches!(advice, Unpack(_) | Decrypt(_));
-    let says = (!encoded).then(|| words(head));
+
+    let is_encoded_data = matches!(advice, Unpack(_) | Decrypt(_));
+    let says = (!is_encoded_data).then(|| first_words(head));
     Some(Foreign { says, ..Foreign::new(name, advice) })
 }
 
-/// Whether all characters of `head` except line breaks match, and there are enough of them.
-fn is_encoded(head: &str, of: impl Fn(u8) -> bool) -> bool {
-    const ENOUGH: usize = 64;
+/// Returns whether all bytes of `head` except line breaks are in the alphabet of an encoding. A
+/// short text does not count.
+fn is_encoded(head: &str, is_in_alphabet: impl Fn(u8) -> bool) -> bool {
+    const MIN_LEN: usize = 64;
     let mut bytes = head.bytes().filter(|byte| !matches!(byte, b'\r' | b'\n'));
-    head.len() >= ENOUGH && bytes.all(of)
+    head.len() >= MIN_LEN && bytes.all(is_in_alphabet)
 }
 
 /// Whether the first characters are valid base64.
-fn decodes(head: &str) -> bool {
-    const FIRST: usize = 64;
-    let first: Vec<u8> =
-        head.bytes().filter(|byte| !byte.is_ascii_whitespace()).take(FIRST).collect();
-    STANDARD.decode(first).is_ok()
+fn starts_with_base64(head: &str) -> bool {
+    const SAMPLE_LEN: usize = 64;
+    let sample: Vec<u8> =
+        head.bytes().filter(|byte| !byte.is_ascii_whitespace()).take(SAMPLE_LEN).collect();
+    STANDARD.decode(sample).is_ok()
 }
 
-/// The first words of a text. For an error page, its title or code.
-fn words(head: &str) -> String {
-    const LONG: usize = 80;
-    let within = |tag: &str| {
+/// Returns the first words of a text, to be quoted in a message. For an error page, these are its
+/// title or its error code.
+fn first_words(head: &str) -> String {
+    const MAX_CHARS: usize = 80;
+    let element_text = |tag: &str| {
         let lower = head.to_ascii_lowercase();
         let start = lower.find(&format!("<{tag}>"))? + tag.len() + 2;
         let len = lower.get(start..)?.find('<')?;
         head.get(start..start + len)
     };
+
     // For a key, show only the first line, which is not secret.
-    let first = if head.starts_with("-----") { head.lines().next().unwrap_or(head) } else { head };
-    let said = within("title").or_else(|| within("code")).unwrap_or(first);
-    let said: Vec<&str> = said.split_whitespace().collect();
-    let said = said.join(" ");
-    match said.char_indices().nth(LONG) {
+    let plain_text =
+        if head.starts_with("-----") { head.lines().next().unwrap_or(head) } else { head };
+    let excerpt = element_text("title").or_else(|| element_text("code")).unwrap_or(plain_text);
+    let words: Vec<&str> = excerpt.split_whitespace().collect();
+    let excerpt = words.join(" ");
+
+    match excerpt.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => {
-            format!("{}…", said.get(..whole_words(said.as_bytes(), end)).unwrap_or_default())
+            format!("{}…", excerpt.get(..whole_words(excerpt.as_bytes(), end)).unwrap_or_default())
         }
-        None => said,
+        None => excerpt,
     }
 }
 
-/// Whether `bytes` contains only zeros. For long files, only the first 64 MiB and the last MiB are checked.
+/// Whether `bytes` contains only zeros. For long files, only the first 64 MiB and the last MiB are
+/// checked.
 pub fn is_blank(bytes: &[u8]) -> bool {
-    const HEAD: usize = 64 << 20;
-    const TAIL: usize = 1 << 20;
-    let head = bytes.get(..HEAD).unwrap_or(bytes);
-    let tail =
-        bytes.len().checked_sub(TAIL).and_then(|start| bytes.get(start..)).unwrap_or_default();
+    const HEAD_BYTES: usize = 64 << 20;
+    const TAIL_BYTES: usize = 1 << 20;
+    let head = bytes.get(..HEAD_BYTES).unwrap_or(bytes);
+    let tail = bytes
+        .len()
+        .checked_sub(TAIL_BYTES)
+        .and_then(|start| bytes.get(start..))
+        .unwrap_or_default();
     is_zeroed(head) && is_zeroed(tail)
 }
 

@@ -10,9 +10,9 @@ use crate::{
 };
 
 /// How many bytes of a segment are read. Its first records contain the member and the cluster.
-const HEAD: u64 = 64 << 10;
+const HEAD_BYTES: u64 = 64 << 10;
 
-/// The member and cluster in the WAL's metadata record.
+/// Identifies a member and its cluster, as the metadata record of a WAL does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftIdentity {
     /// The member that writes the WAL.
@@ -21,18 +21,20 @@ pub struct RaftIdentity {
     pub cluster: ClusterId,
 }
 
-/// The owner of the WAL in `wal_dir`, or `None` if there is no readable WAL.
+/// Returns the owner of the WAL in `wal_dir`, or `None` if there is no readable WAL.
 pub fn raft_identity(wal_dir: &Path) -> Option<RaftIdentity> {
     let mut segments: Vec<_> = fs::read_dir(wal_dir)
         .ok()?
         .flatten()
         .filter_map(|entry| Some((SegmentName::parse(entry.file_name().to_str()?)?, entry.path())))
         .collect();
-    // Every segment contains it. Use the newest one, as the member itself does last.
+
+    // Every segment has a metadata record. The newest readable one decides, because it is the one
+    // that the member itself reads last.
     segments.stable_sort_by_key(|(name, _)| std::cmp::Reverse(name.sequence));
     segments.iter().find_map(|(_, path)| {
         let mut head = Vec::new();
-        os::open_input(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
+        os::open_input(path).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
         let metadata = wal::metadata(&head).ok()??;
         Some(RaftIdentity {
             member: MemberId(metadata.node_id()),

@@ -12,7 +12,7 @@ use crate::{
     formats::{snapfile::SnapfileName, wal::SegmentName},
 };
 
-/// The files of a member.
+/// Holds the paths of a member's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberFiles {
     /// The member dir.
@@ -25,19 +25,20 @@ pub struct MemberFiles {
     pub segments: Vec<(SegmentName, PathBuf)>,
     /// Snapfiles, the newest first.
     pub snapfiles: Vec<(SnapfileName, PathBuf)>,
-    /// Databases that a leader sent and that the member has not started to use. Each has the raft index that it
-    /// contains. In ascending order.
+    /// Databases that a leader sent and that the member has not started to use, each with the raft
+    /// index of its last entry. They are in ascending order.
     pub received: Vec<(u64, PathBuf)>,
-    /// Leftovers of servers: broken files that were renamed, and unfinished files of a defragmentation or a transfer.
+    /// Leftovers of servers: broken files that were renamed, and unfinished files of a
+    /// defragmentation or a transfer.
     pub leftovers: Vec<PathBuf>,
 }
 
 impl MemberFiles {
-    /// Lists the member dir `member`. Its WAL is in `wal_dir`, or by default in `member/wal`. If there is no WAL, the
-    /// list of segments is empty.
+    /// Lists the member dir `member`. Its WAL is in `wal_dir`, or by default in `member/wal`. If
+    /// there is no WAL, the list of segments is empty.
     ///
-    /// If `wal_dir` belongs to another member dir, the snapfiles are listed from there, because a WAL needs the
-    /// snapfiles of its own member.
+    /// If `wal_dir` belongs to another member dir, the snapfiles are listed from there, because a
+    /// WAL needs the snapfiles of its own member.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -45,42 +46,55 @@ impl MemberFiles {
         Self::list_with(member, wal_dir, &|_| None)
     }
 
-    /// Like [`MemberFiles::list`]. `packed` returns the files of a directory that lies in an archive.
+    /// Like [`MemberFiles::list`]. `list_packed` returns the files of a directory that lies in an
+    /// archive.
     pub(crate) fn list_with(
         member: &Path,
         wal_dir: Option<&Path>,
-        packed: &dyn Fn(&Path) -> Option<Vec<PathBuf>>,
+        list_packed: &dyn Fn(&Path) -> Option<Vec<PathBuf>>,
     ) -> Result<Self, Error> {
-        let named = |path: PathBuf| {
+        let with_name = |path: PathBuf| {
             (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), path)
         };
-        let entries = |dir: &Path| {
-            packed(dir)
-                .map_or_else(|| entries(dir), |files| Ok(files.into_iter().map(named).collect()))
+        let list_files = |dir: &Path| {
+            list_packed(dir).map_or_else(
+                || list_dir(dir),
+                |files| Ok(files.into_iter().map(with_name).collect()),
+            )
         };
-        let snap = member.join("snap");
+
+        let snap_dir = member.join("snap");
         let wal_dir = wal_dir.map_or_else(|| member.join("wal"), Path::to_path_buf);
-        let mut files =
-            Self { member: member.to_path_buf(), db: snap.join("db"), wal_dir, ..Self::default() };
-        let of_log = files.wal_dir.parent().map(|other| other.join("snap"));
-        let of_log = of_log.filter(|other| {
+        let mut files = Self {
+            member: member.to_path_buf(),
+            db: snap_dir.join("db"),
+            wal_dir,
+            ..Self::default()
+        };
+
+        // A WAL in another member dir needs the snapfiles of that member.
+        let other_snap_dir = files.wal_dir.parent().map(|other| other.join("snap"));
+        let other_snap_dir = other_snap_dir.filter(|other| {
             files.wal_dir.file_name() == Some("wal".as_ref())
-                && *other != snap
-                && (other.is_dir() || packed(other).is_some())
+                && *other != snap_dir
+                && (other.is_dir() || list_packed(other).is_some())
         });
-        for (name, path) in of_log.as_deref().map(entries).transpose()?.unwrap_or_default() {
+        for (name, path) in
+            other_snap_dir.as_deref().map(list_files).transpose()?.unwrap_or_default()
+        {
             files.snapfiles.extend(SnapfileName::parse(&name).map(|snapfile| (snapfile, path)));
         }
-        for (name, path) in entries(&snap)? {
+
+        for (name, path) in list_files(&snap_dir)? {
             if let Some(snapfile) = SnapfileName::parse(&name) {
-                files.snapfiles.extend(of_log.is_none().then_some((snapfile, path)));
-            } else if let Some(index) = received(&name) {
+                files.snapfiles.extend(other_snap_dir.is_none().then_some((snapfile, path)));
+            } else if let Some(index) = received_db_index(&name) {
                 files.received.push((index, path));
             } else if name != "db" {
                 files.leftovers.push(path);
             }
         }
-        for (name, path) in entries(&files.wal_dir)? {
+        for (name, path) in list_files(&files.wal_dir)? {
             match SegmentName::parse(&name) {
                 Some(segment) => files.segments.push((segment, path)),
                 // `0.tmp` and `1.tmp` are future segments that every server prepares.
@@ -88,11 +102,12 @@ impl MemberFiles {
                 None => files.leftovers.push(path),
             }
         }
-        for (name, path) in entries(member)? {
+        for (name, path) in list_files(member)? {
             if name != "snap" && name != "wal" {
                 files.leftovers.push(path);
             }
         }
+
         files.segments.stable_sort();
         files.snapfiles.stable_sort();
         files.snapfiles.reverse();
@@ -101,7 +116,8 @@ impl MemberFiles {
         Ok(files)
     }
 
-    /// Lists the WAL in `wal_dir`, which continues from the file `db`, and the snapfiles of the WAL's member.
+    /// Lists the WAL in `wal_dir`, which continues from the file `db`, and the snapfiles of the
+    /// WAL's member.
     ///
     /// # Errors
     /// If a directory cannot be read.
@@ -110,41 +126,44 @@ impl MemberFiles {
         Ok(Self::list(member, Some(wal_dir))?.continuing(db))
     }
 
-    /// Only the raft files, as those that continue from the file `db`.
+    /// Keeps only the segments and the snapfiles, and pairs them with the file `db` instead of the
+    /// member's own db.
     pub(crate) fn continuing(self, db: &Path) -> Self {
         Self { db: db.to_path_buf(), received: Vec::new(), leftovers: Vec::new(), ..self }
     }
 
-    /// Whether the WAL has a segment now that is not listed here, because a server has begun it in the meantime.
+    /// Whether the WAL has a segment now that is not listed here, because a server has begun it in
+    /// the meantime.
     pub(crate) fn has_new_segment(&self) -> bool {
         let is_new = |(name, _): &(String, PathBuf)| {
             let segment = SegmentName::parse(name);
             segment.is_some_and(|segment| !self.segments.iter().any(|(known, _)| *known == segment))
         };
-        entries(&self.wal_dir).is_ok_and(|now| now.iter().any(is_new))
+        list_dir(&self.wal_dir).is_ok_and(|entries| entries.iter().any(is_new))
     }
 
-    /// Whether there is a WAL, a snapfile, or a db that a leader sent.
+    /// Returns whether there is a WAL, a snapfile, or a db that a leader sent.
     pub fn is_some(&self) -> bool {
         !(self.segments.is_empty() && self.snapfiles.is_empty() && self.received.is_empty())
     }
 }
 
-/// The size of a file, or of all files below a directory, in bytes. Symbolic links are not followed.
+/// Returns the size of a file, or of all files below a directory, in bytes. Symbolic links are not
+/// followed.
 pub fn size_bytes(path: &Path) -> u64 {
     let Ok(metadata) = path.symlink_metadata() else { return 0 };
     if !metadata.is_dir() {
         return metadata.len();
     }
-    let below = fs::read_dir(path).into_iter().flatten().flatten();
-    below.map(|entry| size_bytes(&entry.path())).fold(0, u64::saturating_add)
+    let children = fs::read_dir(path).into_iter().flatten().flatten();
+    children.map(|entry| size_bytes(&entry.path())).fold(0, u64::saturating_add)
 }
 
-/// The names and paths of all entries of a directory. Empty if it does not exist.
-fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>, Error> {
-    let at = |source| Error::Io(IoError::at("list", directory)(source));
-    let listed = match fs::read_dir(directory) {
-        Ok(listed) => listed,
+/// Returns the names and paths of all entries of a directory, or none if it does not exist.
+fn list_dir(directory: &Path) -> Result<Vec<(String, PathBuf)>, Error> {
+    let list_error = |source| Error::Io(IoError::at("list", directory)(source));
+    let listing = match fs::read_dir(directory) {
+        Ok(listing) => listing,
         Err(error)
             if matches!(
                 error.kind(),
@@ -153,21 +172,23 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>, Error> {
         {
             return Ok(Vec::new());
         }
-        Err(error) => return Err(at(error)),
+        Err(error) => return Err(list_error(error)),
     };
+
     let mut entries = Vec::new();
-    for entry in listed {
-        let entry = entry.map_err(at)?;
+    for entry in listing {
+        let entry = entry.map_err(list_error)?;
         entries.push((entry.file_name().to_string_lossy().into_owned(), entry.path()));
     }
     Ok(entries)
 }
 
-/// The raft index in the file name of a db that a leader sent.
-pub(super) fn received(name: &str) -> Option<u64> {
+/// Parses the raft index from the file name of a db that a leader sent, which is 16 hexadecimal
+/// digits and `.snap.db`.
+pub(super) fn received_db_index(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".snap.db")?;
-    let hex = digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    if digits.len() == 16 && hex { u64::from_str_radix(digits, 16).ok() } else { None }
+    let is_hex = digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    if digits.len() == 16 && is_hex { u64::from_str_radix(digits, 16).ok() } else { None }
 }
 
 #[cfg(test)]

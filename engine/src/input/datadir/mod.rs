@@ -27,20 +27,21 @@ use std::{
 
 use crate::base::{os::MetadataExt as _, staging::IoError};
 
-/// Whether `path` is a directory that holds nothing, as a new file system or the emptied volume of a chart does.
+/// Returns whether `path` is a directory without data, such as a new file system or the emptied
+/// volume of a Helm chart.
 pub(crate) fn is_empty_dir(path: &Path) -> bool {
-    /// Bitnami's image keeps its notes in and beside `data`.
-    const NOTES: [&str; 5] =
+    /// Besides `lost+found`, these are the notes that Bitnami's image keeps in and beside `data`.
+    const IGNORED_NAMES: [&str; 5] =
         ["lost+found", "member_id", "member_removal.log", "new_member_envs", ".disaster_recovery"];
-    let is_nothing = |path: &Path| {
-        NOTES.iter().any(|name| path.ends_with(name))
+    let is_ignored = |path: &Path| {
+        IGNORED_NAMES.iter().any(|name| path.ends_with(name))
             || (path.ends_with("data") && !path.is_symlink() && is_empty_dir(path))
     };
     path.read_dir()
-        .is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(|it| is_nothing(&it.path()))))
+        .is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(|it| is_ignored(&it.path()))))
 }
 
-/// The type of a path.
+/// Says what a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// An etcd data dir, which contains `member/`.
@@ -64,7 +65,7 @@ impl serde::Serialize for Kind {
 }
 
 impl Kind {
-    /// A stable name for scripts.
+    /// Returns a stable name for scripts.
     pub fn as_str(self) -> &'static str {
         match self {
             Kind::DataDir => "data-dir",
@@ -77,7 +78,7 @@ impl Kind {
     }
 }
 
-/// The files that belong to a path.
+/// Says where the files that belong to a path are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Located {
     /// The path as the caller gave it.
@@ -89,13 +90,13 @@ pub struct Located {
 }
 
 impl Located {
-    /// A single file.
+    /// Describes a single file, which belongs to no member dir.
     pub(crate) fn file(path: &Path) -> Self {
         Self { path: path.to_path_buf(), db: path.to_path_buf(), member: None }
     }
 }
 
-/// Why a path contains nothing to read.
+/// Explains why a path contains nothing to read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -130,49 +131,56 @@ pub enum Error {
     },
 }
 
-/// Finds the database file of `path`. If the db of a member is missing, returns the path that it should have.
+/// Finds the database file of `path`. If the db of a member is missing, returns the path that it
+/// should have.
 ///
 /// # Errors
 /// If there are no etcd files, or this user may not read the directory.
 pub fn locate(path: &Path) -> Result<Located, Error> {
-    let metadata = path.metadata().map_err(|source| refused(path, source))?;
+    let metadata = path.metadata().map_err(|source| access_error(path, source))?;
     if !metadata.is_dir() {
         return Ok(Located::file(path));
     }
-    // The rule takes a folder that it cannot read for an empty one. These calls report that.
+
+    // `named_member` treats an unreadable directory as empty, so report such errors first.
     if !is_there(&path.join("member").join(MemberFile::DB))? {
         is_there(&path.join(MemberFile::DB))?;
     }
     if let Some(located) = tree::Disk.named_member(path) {
         return Ok(located);
     }
+
+    // Prefer the error of a directory that cannot be listed.
     MemberFiles::list(path, None)?;
     Err(Error::NoDatabase { path: path.to_path_buf(), nearby: Box::new(Nearby::of(path)) })
 }
 
-/// Whether `path` exists. Missing permissions or a failing disk are an error, not a no.
+/// Returns whether `path` exists. A missing permission or a failing disk is an error, and not
+/// `false`.
 pub(crate) fn is_there(path: &Path) -> Result<bool, Error> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match path.metadata() {
         Ok(_) => Ok(true),
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
-        Err(error) => Err(refused(path, error)),
+        Err(error) => Err(access_error(path, error)),
     }
 }
 
 /// Converts an I/O error for `path`. If permission is denied, finds the directory that denies it.
-fn refused(path: &Path, source: io::Error) -> Error {
-    const PERMISSIONS: u32 = 0o7777;
+fn access_error(path: &Path, source: io::Error) -> Error {
+    const PERMISSION_BITS: u32 = 0o7777;
     let denied = (source.kind() == io::ErrorKind::PermissionDenied)
         .then(|| {
-            let directory = path.ancestors().skip(1).find_map(|above| {
-                let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
-                Some((above, above.metadata().ok()?))
+            // The nearest ancestor that can be examined is the one that may not be searched.
+            let directory = path.ancestors().skip(1).find_map(|ancestor| {
+                let ancestor =
+                    if ancestor.as_os_str().is_empty() { Path::new(".") } else { ancestor };
+                Some((ancestor, ancestor.metadata().ok()?))
             });
             directory.map(|(directory, metadata)| Error::Denied {
                 path: path.to_path_buf(),
                 directory: directory.to_path_buf(),
-                mode: metadata.mode() & PERMISSIONS,
+                mode: metadata.mode() & PERMISSION_BITS,
                 owner: metadata.uid(),
             })
         })

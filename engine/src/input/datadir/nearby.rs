@@ -1,4 +1,5 @@
-//! Searches near a directory that contains no database. Users often name a path that is one level too high or too low.
+//! Searches near a directory that contains no database. Users often name a path that is one level
+//! too high or too low.
 
 use std::{
     collections::VecDeque,
@@ -10,7 +11,7 @@ use std::{
 
 use super::{
     Foreign, Kind, foreign, is_tar,
-    tree::{Disk, ENTRIES, Tree as _},
+    tree::{Disk, MAX_DIR_ENTRIES, Tree as _},
 };
 use crate::{
     base::collections::StableSort,
@@ -19,16 +20,17 @@ use crate::{
 };
 
 /// How many levels of directories are searched below the path.
-const DEPTH: usize = 4;
-/// Maximum number of files to examine, and how many bytes of each are read: two meta pages of 64 KiB.
-const FILES: usize = 512;
-const HEAD: u64 = 128 << 10;
+const MAX_DEPTH: usize = 4;
+/// Maximum number of files to examine.
+const MAX_FILES: usize = 512;
+/// How many bytes of each file are read, which is enough for two meta pages of 64 KiB.
+const HEAD_BYTES: u64 = 128 << 10;
 /// How many parent directories are checked.
-const ABOVE: usize = 3;
+const MAX_ANCESTORS: usize = 3;
 /// Maximum number of paths of each kind in a message.
-const NAMED: usize = 3;
+const MAX_PATHS_IN_MESSAGE: usize = 3;
 
-/// The type of something that was found.
+/// Says what a search near a path has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Near {
     /// A data dir or a member dir.
@@ -39,27 +41,30 @@ pub enum Near {
     Foreign(Foreign),
 }
 
-/// The result of a search near a path.
+/// Holds the result of a search near a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Nearby {
-    /// The data dir or member dir that contains the path. If there is one, nothing else is searched.
+    /// The data dir or member dir that contains the path. If there is one, nothing else is
+    /// searched.
     pub within: Option<(PathBuf, Kind)>,
-    /// What the path contains: first members, then databases, then other files. The newest of each kind comes first.
+    /// What the path contains: first members, then databases, then other files. The newest of each
+    /// kind comes first.
     pub found: Vec<(PathBuf, Near)>,
     /// Directories that this user may not list.
     pub denied: Vec<PathBuf>,
     /// Whether the search stopped early because there were too many files.
     pub cut_short: bool,
-    /// If the path is a folder of backups that were judged: the one to use, if any, and a phrase about them.
+    /// Set if the path is a folder of backups that were examined. It holds the backup to use, if
+    /// any, and a phrase that replaces the usual message.
     pub(crate) backup_recommendation: Option<(Option<PathBuf>, String)>,
 }
 
 impl Nearby {
-    /// Searches near the directory `path`: first for a member dir that contains it, then up to four levels below it.
-    /// Does not follow symbolic links to directories.
+    /// Searches near the directory `path`: first for a member dir that contains it, then up to four
+    /// levels below it. Does not follow symbolic links to directories.
     pub fn of(path: &Path) -> Self {
-        if let Some(within) = around(path) {
+        if let Some(within) = enclosing_member(path) {
             return Self { within: Some(within), ..Self::default() };
         }
         let mut search = Search::default();
@@ -67,8 +72,8 @@ impl Nearby {
         search.finish()
     }
 
-    /// The path that the user probably meant: the member that contains the path, or the only member in it. If there is
-    /// no member, the newest database.
+    /// Returns the path that the user probably meant: the member that contains the path, or the
+    /// only member in it. If there is no member, it is the newest database.
     pub fn meant(&self) -> Option<&Path> {
         if let Some((meant, _)) = &self.backup_recommendation {
             return meant.as_deref();
@@ -84,7 +89,8 @@ impl Nearby {
         }
     }
 
-    /// Whether `path`, near which this search was, may be a folder of backups. One can lie beside `member`.
+    /// Returns whether `path`, where this search began, may be a folder of backups. Such a folder
+    /// can lie in a data dir, beside `member`.
     pub(crate) fn may_have_backups(&self, path: &Path) -> bool {
         match self.within {
             Some(_) => !self.is_in_member(path),
@@ -92,21 +98,23 @@ impl Nearby {
         }
     }
 
-    /// Whether `path`, near which this search was, lies in a member dir.
+    /// Returns whether `path`, where this search began, lies in a member dir.
     pub(crate) fn is_in_member(&self, path: &Path) -> bool {
         self.within.as_ref().is_some_and(|(dir, kind)| {
             *kind == Kind::MemberDir
-                || path.canonicalize().is_ok_and(|it| it.starts_with(dir.join("member")))
+                || path
+                    .canonicalize()
+                    .is_ok_and(|real_path| real_path.starts_with(dir.join("member")))
         })
     }
 
-    /// Whether nothing was found.
+    /// Returns whether nothing was found.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    fn paths(&self, of: impl Fn(&Near) -> bool) -> impl Iterator<Item = &Path> {
-        self.found.iter().filter(move |(_, near)| of(near)).map(|(path, _)| path.as_path())
+    fn paths(&self, is_wanted: impl Fn(&Near) -> bool) -> impl Iterator<Item = &Path> {
+        self.found.iter().filter(move |(_, near)| is_wanted(near)).map(|(path, _)| path.as_path())
     }
 }
 
@@ -118,16 +126,20 @@ impl fmt::Display for Nearby {
         }
         let mut parts = Vec::new();
         if let Some((path, kind)) = &self.within {
-            parts.push(format!("it is part of the {} {}", dir(*kind), path.display()));
+            parts.push(format!("it is part of the {} {}", dir_kind_name(*kind), path.display()));
         }
+
         let members: Vec<_> = self.paths(|near| matches!(near, Near::Member(_))).collect();
         match members.as_slice() {
             [] => {}
             [only] => parts.push(format!("it contains the data dir {}", only.display())),
-            several => {
-                parts.push(format!("it contains {} data dirs: {}", several.len(), list(several)))
-            }
+            several => parts.push(format!(
+                "it contains {} data dirs: {}",
+                several.len(),
+                list_paths(several)
+            )),
         }
+
         let databases: Vec<_> = self.paths(|near| *near == Near::Database).collect();
         match databases.as_slice() {
             [] => {}
@@ -139,6 +151,8 @@ impl fmt::Display for Nearby {
                 newest.display()
             )),
         }
+
+        // Other files are only mentioned if nothing better was found.
         let mut foreign = self.found.iter().filter_map(|(path, near)| match near {
             Near::Foreign(foreign) => Some((path, foreign)),
             _ => None,
@@ -157,14 +171,17 @@ impl fmt::Display for Nearby {
                 false => format!("{}{more}", newest.sentence(path, None)),
             });
         }
+
         match self.denied.as_slice() {
             [] => {}
             [only] => parts.push(format!(
                 "permission denied: the current user cannot list {}",
                 only.display()
             )),
-            several => parts
-                .push(format!("permission denied: the current user cannot list {}", list(several))),
+            several => parts.push(format!(
+                "permission denied: the current user cannot list {}",
+                list_paths(several)
+            )),
         }
         if self.cut_short {
             parts.push("the directory contains too many files to search all of them".to_owned());
@@ -173,38 +190,41 @@ impl fmt::Display for Nearby {
     }
 }
 
-fn dir(kind: Kind) -> &'static str {
+fn dir_kind_name(kind: Kind) -> &'static str {
     if kind == Kind::MemberDir { "member dir" } else { "data dir" }
 }
 
-fn list<P: AsRef<Path>>(paths: &[P]) -> String {
-    comma_list_up_to(paths.iter().map(|path| path.as_ref().display()), NAMED)
+fn list_paths<P: AsRef<Path>>(paths: &[P]) -> String {
+    comma_list_up_to(paths.iter().map(|path| path.as_ref().display()), MAX_PATHS_IN_MESSAGE)
 }
 
 /// The data dir that contains `path`, or else the member dir.
 pub fn data_dir_of(path: &Path) -> Option<PathBuf> {
-    around(path).map(|(path, _)| path)
+    enclosing_member(path).map(|(path, _)| path)
 }
 
-fn around(path: &Path) -> Option<(PathBuf, Kind)> {
-    let whole = path.canonicalize().ok()?;
-    let above = whole.ancestors().skip(1).take(ABOVE);
-    let mut found = above.filter_map(|above| Some((above.to_path_buf(), Disk.member_at(above)?)));
+/// Finds the data dir, or else the member dir, among the nearest ancestors of `path`.
+fn enclosing_member(path: &Path) -> Option<(PathBuf, Kind)> {
+    let real_path = path.canonicalize().ok()?;
+    let ancestors = real_path.ancestors().skip(1).take(MAX_ANCESTORS);
+    let mut found = ancestors.filter_map(|dir| Some((dir.to_path_buf(), Disk.member_kind(dir)?)));
     let nearest = found.next()?;
     // Prefer the data dir that contains the member dir.
     Some(found.next().filter(|(_, kind)| *kind == Kind::DataDir).unwrap_or(nearest))
 }
 
+/// The state of a search below a directory.
 #[derive(Default)]
 struct Search {
     found: Vec<(PathBuf, Near, Option<SystemTime>)>,
     denied: Vec<PathBuf>,
-    entries: usize,
-    files: usize,
+    entry_count: usize,
+    file_count: usize,
     cut_short: bool,
 }
 
 impl Search {
+    /// Searches below `path`, level by level. It does not descend into data dirs and member dirs.
     fn run(&mut self, path: &Path) {
         let mut pending = VecDeque::from([(path.to_path_buf(), 0)]);
         while let Some((directory, depth)) = pending.pop_front() {
@@ -216,43 +236,49 @@ impl Search {
                 }
                 Err(_) => continue,
             };
+
             for entry in entries.flatten() {
-                self.entries += 1;
-                if self.entries > ENTRIES {
+                self.entry_count += 1;
+                if self.entry_count > MAX_DIR_ENTRIES {
                     self.cut_short = true;
                     return;
                 }
-                let Ok(kind) = entry.file_type() else { continue };
+
+                let Ok(file_type) = entry.file_type() else { continue };
                 let path = entry.path();
-                if !kind.is_dir() {
-                    self.file(path);
-                } else if let Some(kind) = Disk.member_at(&path) {
+                if !file_type.is_dir() {
+                    self.examine_file(path);
+                } else if let Some(kind) = Disk.member_kind(&path) {
                     let modified = fs::metadata(path.join("member/snap/db"))
                         .or_else(|_| fs::metadata(path.join("snap/db")))
                         .and_then(|metadata| metadata.modified());
                     self.found.push((path, Near::Member(kind), modified.ok()));
-                } else if depth + 1 < DEPTH {
+                } else if depth + 1 < MAX_DEPTH {
                     pending.push_back((path, depth + 1));
                 }
             }
         }
     }
 
-    fn file(&mut self, path: PathBuf) {
+    /// Records the file at `path` if it is a database or may be mistaken for one.
+    fn examine_file(&mut self, path: PathBuf) {
         let Ok(metadata) = path.metadata() else { return };
         if !metadata.is_file() {
             return;
         }
-        self.files += 1;
-        if self.files > FILES {
+
+        self.file_count += 1;
+        if self.file_count > MAX_FILES {
             self.cut_short = true;
             return;
         }
-        if let Some(near) = head(&path).and_then(|head| what(&head)) {
+
+        if let Some(near) = read_head(&path).and_then(|head| recognise_file(&head)) {
             self.found.push((path, near, metadata.modified().ok()));
         }
     }
 
+    /// Sorts the results by kind, and within each kind from the newest to the oldest.
     fn finish(mut self) -> Nearby {
         let rank = |near: &Near| match near {
             Near::Member(_) => 0,
@@ -263,6 +289,7 @@ impl Search {
             (rank(near_a), modified_b, a).cmp(&(rank(near_b), modified_a, b))
         });
         self.denied.stable_sort();
+
         let found = self.found.into_iter().map(|(path, near, _)| (path, near)).collect();
         Nearby {
             within: None,
@@ -275,15 +302,16 @@ impl Search {
 }
 
 /// Reads the beginning of a file.
-fn head(path: &Path) -> Option<Vec<u8>> {
+fn read_head(path: &Path) -> Option<Vec<u8>> {
     let file = os::open_input(path).ok()?;
     let mut head = Vec::new();
-    file.take(HEAD).read_to_end(&mut head).ok()?;
+    file.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
     Some(head)
 }
 
-/// Recognises a file by its beginning. Returns `None` for files that nobody would mistake for a database.
-fn what(head: &[u8]) -> Option<Near> {
+/// Recognises a file by its beginning. Returns `None` for files that nobody would mistake for a
+/// database.
+fn recognise_file(head: &[u8]) -> Option<Near> {
     match bolt::meta::choose(Raw::new(head)) {
         _ if is_tar(head) => foreign(head).map(Near::Foreign),
         Ok(_) | Err(bolt::Error::BothMetas { .. } | bolt::Error::BigEndian { .. }) => {
@@ -412,7 +440,7 @@ mod tests {
         assert_eq!(Nearby::of(dir.path()), Nearby::default(), "five levels are too deep");
         make(dir.path(), &[("1/2/3/x/member/snap/db", &database())]);
         assert_eq!(Nearby::of(dir.path()).meant(), Some(dir.path().join("1/2/3/x").as_path()));
-        for number in 0..=ENTRIES {
+        for number in 0..=MAX_DIR_ENTRIES {
             fs::write(dir.path().join(format!("file-{number}")), b"").unwrap();
         }
         let nearby = Nearby::of(dir.path());

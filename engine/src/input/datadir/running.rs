@@ -10,8 +10,9 @@ use crate::base::os::{
     proc::{self, Process},
 };
 
-/// Whether a process holds a lock on the db or on a segment, as a running server does. Returns `None` if the system
-/// does not provide this information. Does not open or lock any of these files.
+/// Returns whether a process holds a lock on the db or on a segment, as a running server does.
+/// Returns `None` if the system does not provide this information. Does not open or lock any of
+/// these files.
 pub fn is_running(files: &MemberFiles) -> Option<bool> {
     let (locks, mounts) = (proc::locks()?, proc::mounts());
     let segments = files.segments.iter().map(|(_, path)| path.as_path());
@@ -21,41 +22,45 @@ pub fn is_running(files: &MemberFiles) -> Option<bool> {
 /// Whether a server is using the data dir, member dir or db at `path`.
 pub(crate) fn is_in_use(path: &Path) -> bool {
     let Ok(located) = locate(path) else { return false };
-    let listed = located.member.and_then(|(_, member)| MemberFiles::list(&member, None).ok());
+    let member_files = located.member.and_then(|(_, member)| MemberFiles::list(&member, None).ok());
     let db_alone = MemberFiles { db: located.db, ..MemberFiles::default() };
-    is_running(&listed.unwrap_or(db_alone)) == Some(true)
+    is_running(&member_files.unwrap_or(db_alone)) == Some(true)
 }
 
-/// Names the process that has locked the db, if that is no server. A server locks its log too, except while it starts.
+/// Names the process that has locked the db, unless it may be an etcd server. A server also locks
+/// its WAL, except while it starts.
 pub(crate) fn non_etcd_process_locking_db(files: &MemberFiles) -> Option<String> {
     let (locks, mounts) = (proc::locks()?, proc::mounts());
-    let process = holder(&locks, &mounts, &files.db)?;
+    let process = lock_holder(&locks, &mounts, &files.db)?;
     let name = process.name();
     let name = name.as_deref().unwrap_or("name unknown");
-    let may_serve = matches!(name, "etcd" | "k3s" | "k3s-server")
+    let may_be_server = matches!(name, "etcd" | "k3s" | "k3s-server")
         || files.segments.is_empty()
         || files.segments.iter().any(|(_, path)| is_locked(&locks, &mounts, path));
-    (!may_serve).then(|| format!("process {} ({})", process.id, name.escape_debug()))
+    (!may_be_server).then(|| format!("process {} ({})", process.id, name.escape_debug()))
 }
 
 fn is_locked(locks: &[Lock], mounts: &[MountInfo], path: &Path) -> bool {
-    holder(locks, mounts, path).is_some()
+    lock_holder(locks, mounts, path).is_some()
 }
 
-/// The process that has locked `path`. Its id is -1 if the lock belongs to an open file description.
-fn holder(locks: &[Lock], mounts: &[MountInfo], path: &Path) -> Option<Process> {
+/// The process that has locked `path`. Its id is -1 if the lock belongs to an open file
+/// description.
+fn lock_holder(locks: &[Lock], mounts: &[MountInfo], path: &Path) -> Option<Process> {
     let file = path.metadata().ok()?;
-    let by_stat = os::device_name(&file);
-    // On overlayfs and btrfs, `stat` gives another device than the one in the locks, which is that of the mount.
-    let by_mount = mount_device(mounts, path);
+    let stat_device = os::device_name(&file);
+    // On overlayfs and btrfs, `stat` gives another device than the one in the locks, which is that
+    // of the mount.
+    let mounted_device = mount_device(mounts, path);
 
     locks.iter().filter(|lock| lock.inode == file.ino()).find_map(|lock| {
         let process = Process { id: lock.pid.unwrap_or(-1) };
         let device = format!("{}:{}", lock.devmaj, lock.devmin);
-        // A snapshot of btrfs has the inode numbers of its origin, so the lock may be on another file.
-        let holds = device == by_stat
-            || (by_mount == Some(device.as_str()) && process.has_open(&file) != Some(false));
-        holds.then_some(process)
+        // A snapshot of btrfs has the inode numbers of its origin, so the lock may be on another
+        // file.
+        let is_same_file = device == stat_device
+            || (mounted_device == Some(device.as_str()) && process.has_open(&file) != Some(false));
+        is_same_file.then_some(process)
     })
 }
 
