@@ -1,6 +1,8 @@
 //! Decides what each file of the inventory is.
 //!
-//! The content decides first. If it shows no backup, the file still should be one if other files of its series are. Its name decides last.
+//! The content decides first. If it shows no backup, the file still should be one if other files of
+//! its series are. Its name decides last. A *series* here is a set of files whose paths differ only
+//! in dates and numbers.
 
 use std::{
     collections::BTreeSet,
@@ -18,10 +20,10 @@ use crate::input::{
 };
 
 /// No database is smaller, because it has at least four pages.
-const SMALLEST_DB: u64 = 16 << 10;
+const MIN_DB_BYTES: u64 = 16 << 10;
 
 /// The certificates and keys of a node are smaller.
-const LARGEST_KEYS: u64 = 1 << 20;
+const MAX_CREDENTIALS_BYTES: u64 = 1 << 20;
 
 /// A file whose beginning has been read.
 pub(super) struct ReadFile {
@@ -30,12 +32,13 @@ pub(super) struct ReadFile {
     pub content: Result<Holds, FlattenedError>,
 }
 
-/// Decides what each of the `files` below `top` is. The first pass collects the name patterns, without dates and numbers, of those that are
-/// backups or encrypted backups. The second expects a backup in every file with such a pattern, so that a ruined one is noticed.
-pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
+/// Decides what each of the `files` below `root` is. The first pass collects the name patterns,
+/// without dates and numbers, of those that are backups or encrypted backups. The second expects a
+/// backup in every file with such a pattern, so that a ruined one is noticed.
+pub(super) fn classify_files(files: Vec<ReadFile>, root: &Path) -> Vec<Entry> {
     let series_of = |file: &ReadFile| {
         let path = &file.stored.path;
-        is_standalone(path).then(|| mask_varying_parts(path.strip_prefix(top).unwrap_or(path)))
+        is_standalone(path).then(|| mask_varying_parts(path.strip_prefix(root).unwrap_or(path)))
     };
     let mut backup_series = BTreeSet::new();
     for file in &files {
@@ -43,10 +46,11 @@ pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
             backup_series.extend(series_of(file));
         }
     }
+
     let sqlite_files = files.iter().filter(|file| matches!(file.content, Ok(Holds::Sqlite)));
     let sqlite_paths = Vec::from_iter(sqlite_files.map(|file| file.stored.path.clone()));
     let entry_of = |file: ReadFile| {
-        let is_in_series = series_of(&file).is_some_and(|own| backup_series.contains(&own));
+        let is_in_series = series_of(&file).is_some_and(|series| backup_series.contains(&series));
         let kind = match is_sidecar_of_other_program(&file, &sqlite_paths) {
             true => EntryKind::FileWithoutEtcdData,
             false => kind_of_file(&file, is_in_series),
@@ -63,8 +67,8 @@ fn is_sidecar_of_other_program(file: &ReadFile, sqlite_paths: &[PathBuf]) -> boo
     let path = &file.stored.path;
     let is_metadata = path.parent().is_some_and(|dir| dir.ends_with(".metadata"));
     let is_journal =
-        path.to_str().and_then(|path| path.rsplit_once('-')).is_some_and(|(db, end)| {
-            matches!(end, "wal" | "shm" | "journal")
+        path.to_str().and_then(|path| path.rsplit_once('-')).is_some_and(|(db, suffix)| {
+            matches!(suffix, "wal" | "shm" | "journal")
                 && sqlite_paths.iter().any(|it| it == Path::new(db))
         });
 
@@ -72,8 +76,8 @@ fn is_sidecar_of_other_program(file: &ReadFile, sqlite_paths: &[PathBuf]) -> boo
         && matches!(file.content, Ok(Holds::Unknown | Holds::Other | Holds::Blank))
 }
 
-/// Classifies a folder or a link that could not be read because of `error`. It may hide backups, so it is `Unread`. Only
-/// `lost+found` is taken to be a companion: something that lies beside backups and has no etcd data.
+/// Classifies a folder or a link that could not be read because of `error`. It may hide backups, so
+/// it is `Unread`. Only `lost+found` is assumed to have no etcd data.
 pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> EntryKind {
     // Only root may list `lost+found`.
     if path.ends_with("lost+found") {
@@ -82,14 +86,16 @@ pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> Entry
     EntryKind::Unread(error)
 }
 
-/// Classifies one file by its first bytes and by how strongly its name suggests a backup. `is_in_series` says whether a backup
-/// has the same path, apart from dates and numbers. A `FileWithoutEtcdData` is, for example, a log or a bundle of
-/// certificates ("node files"). A `Ruined` file should be a backup, but contains something else.
+/// Classifies one file by its first bytes and by how strongly its name suggests a backup.
+/// `is_in_series` says whether a backup has the same path, apart from dates and numbers. A
+/// `FileWithoutEtcdData` is, for example, a log or a bundle of certificates ("node files"). A
+/// `Ruined` file should be a backup, but contains something else.
 fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     let Stored { path, bytes, .. } = &file.stored;
     if is_node_files_path(path) {
         return EntryKind::FileWithoutEtcdData;
     }
+
     let hint = if is_in_series { NameHint::Backup } else { NameHint::of(path) };
     let kind = match &file.content {
         _ if *bytes == 0 && should_have_bytes(path, hint) => EntryKind::Empty,
@@ -101,9 +107,10 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
         // Only their owner may read private keys, which are small.
         Err(error) => EntryKind::UnreadableWithoutBackupName {
             error: error.clone(),
-            may_hold_data: *bytes >= SMALLEST_DB,
+            may_hold_data: *bytes >= MIN_DB_BYTES,
         },
     };
+
     if !is_unfinished(path) {
         return kind;
     }
@@ -117,11 +124,12 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     }
 }
 
-/// Classifies a `file` with this `content`. `hint` is what its series or its name promises, from `NotBackup` through `NoHint`, `Possible`
-/// and `Likely` up to `Backup`. The less the content shows, the more the name must promise for the file to count as a ruined backup.
+/// Classifies a `file` with this `content`. `hint` is what its series or its name promises, from
+/// `NotBackup` through `NoHint`, `Possible` and `Likely` up to `Backup`. The less the content
+/// shows, the more the name must promise for the file to count as a ruined backup.
 fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
-    let is_promised = hint == NameHint::Backup;
+    let is_backup_expected = hint == NameHint::Backup;
     match content {
         Holds::Backup => EntryKind::Backup,
         Holds::Redacted => EntryKind::RedactedCopy,
@@ -134,10 +142,11 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
             file,
             hint,
         ),
-        // SQLite under a name such as `grafana.db` is another program's database. In a series of our backups, it is a ruined one.
+        // SQLite under a name such as `grafana.db` is another program's database. In a series of
+        // our backups, it is a ruined one.
         Holds::Sqlite if NameHint::of(path) == NameHint::Backup => EntryKind::Foreign,
-        Holds::Sqlite if !is_promised => EntryKind::FileWithoutEtcdData,
-        Holds::Sqlite | Holds::Other if is_promised => EntryKind::Ruined,
+        Holds::Sqlite if !is_backup_expected => EntryKind::FileWithoutEtcdData,
+        Holds::Sqlite | Holds::Other if is_backup_expected => EntryKind::Ruined,
         Holds::Ruin if hint > NameHint::NotBackup => EntryKind::Ruined,
         Holds::Blank if should_have_bytes(path, hint) => EntryKind::Ruined,
         Holds::Unknown if hint >= NameHint::Likely => EntryKind::Ruined,
@@ -146,14 +155,14 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     }
 }
 
-/// Classifies a `file` that only a key or another program would open. `hint` is what its name promises, from `NotBackup` through `NoHint`,
-/// `Possible` and `Likely` up to `Backup`.
+/// Classifies a `file` that only a key or another program would open. `hint` is what its name
+/// promises, from `NotBackup` through `NoHint`, `Possible` and `Likely` up to `Backup`.
 ///
-/// It counts as a backup unless its name says that it is something else. A small file that is named after certificates is only
-/// ambiguous: it raises a doubt unless the WALs are complete.
+/// It counts as a backup unless its name says that it is something else. A small file that is named
+/// after certificates is only ambiguous: it raises a doubt unless the WALs are complete.
 fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
-    let may_have_only_keys = is_named_like_credentials(path) && file.bytes <= LARGEST_KEYS;
+    let may_have_only_keys = is_named_like_credentials(path) && file.bytes <= MAX_CREDENTIALS_BYTES;
     if hint == NameHint::Backup || (hint > NameHint::NotBackup && !may_have_only_keys) {
         EntryKind::Locked(needs)
     } else if hint >= NameHint::Possible || is_named_as_data(path) {
@@ -164,8 +173,9 @@ fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind
     }
 }
 
-/// Whether an empty or zeroed file at `path` is a failed backup, and not a marker such as `backup.done` or a temporary file of
-/// etcd. `hint` says how strongly its name suggests a backup. The lowest, `Other`, is for names of logs, checksums and the like.
+/// Whether an empty or zeroed file at `path` is a failed backup, and not a marker such as
+/// `backup.done` or a temporary file of etcd. `hint` says how strongly its name suggests a backup.
+/// The lowest, `NotBackup`, is for names of logs, checksums and the like.
 fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
     hint >= NameHint::Likely
         || (hint > NameHint::NotBackup
@@ -173,8 +183,9 @@ fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
             && !is_named_like_etcd_temporary_db(path))
 }
 
-/// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as `db.bak`. Hidden files and names such
-/// as `db.sha256` or `db.log` only describe data, and etcd's own temporary copies do not count either.
+/// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as
+/// `db.bak`. Hidden files and names such as `db.sha256` or `db.log` only describe data, and etcd's
+/// own temporary copies do not count either.
 fn is_named_as_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let has_word = name.split(['.', '-', '_']).any(|word| matches!(word, "db" | "wal"));
@@ -184,18 +195,21 @@ fn is_named_as_data(path: &Path) -> bool {
         && !is_named_like_etcd_temporary_db(path)
 }
 
-/// Whether the folder at `path` has a name that etcdsnap, or the steps that it printed, gave to data that is not in use: `etcdsnap-new*`
-/// for staged data, or a name such as `member.old-20261128T043000Z` for data that was replaced.
+/// Whether the folder at `path` has a name that etcdsnap, or the steps that it printed, gave to
+/// data that is not in use: `etcdsnap-new*` for staged data, or a name such as
+/// `member.old-20261128T043000Z` for data that was replaced.
 pub(super) fn is_set_aside(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if name.starts_with("etcdsnap-new") {
         return true;
     }
+
     let rest = ["etcdsnap-", "member.", "wal."].iter().find_map(|prefix| name.strip_prefix(prefix));
     let Some(("old" | "undone", time)) = rest.and_then(|rest| rest.split_once('-')) else {
         return false;
     };
-    time.replace(|letter: char| letter.is_ascii_digit(), "0").starts_with("00000000T000000Z")
+    // Compare only the shape of the timestamp.
+    time.replace(|c: char| c.is_ascii_digit(), "0").starts_with("00000000T000000Z")
 }
 
 #[cfg(test)]

@@ -8,10 +8,12 @@ use crate::{
     input::shelf::FullOrDeltaSnapshotName,
 };
 
-/// What a file or folder is. `classify` decides that once, and no later step looks at its content or its name again.
+/// What a file or folder is. `classify` decides that once, and no later step looks at its content
+/// or its name again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EntryKind {
-    /// A member dir. Its db, WAL and snapfiles have no entries of their own, but its other files have.
+    /// A member dir. Its db, WAL and snapfiles have no entries of their own, but its other files
+    /// do.
     Member,
     /// A run of a continuous archive, with all its files.
     ContinuousArchiveDir,
@@ -37,7 +39,8 @@ pub(crate) enum EntryKind {
     UnfinishedBackup,
     /// A database of another program under the name of a backup.
     Foreign,
-    /// A file that may hold data, although nothing shows that it is a backup. `db.notes` and `pki.tar.age` are examples.
+    /// A file that may hold data, although nothing shows that it is a backup. `db.notes` and
+    /// `pki.tar.age` are examples.
     Ambiguous(Option<Needs>),
     /// A file without etcd's data, such as a checksum or the log of a job.
     FileWithoutEtcdData,
@@ -62,7 +65,7 @@ pub(crate) enum Needs {
 /// A file or folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// In an archive, it continues the path of that archive.
+    /// Its path. For a file in an archive, this begins with the path of the archive.
     pub path: PathBuf,
     pub kind: EntryKind,
     /// The length of a file.
@@ -72,7 +75,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// An entry without a length and a time, as a folder has it.
+    /// Creates an entry without a length and a time, as for a folder.
     pub fn new(path: PathBuf, kind: EntryKind) -> Self {
         Self { path, kind, bytes: None, modified: None }
     }
@@ -102,26 +105,30 @@ impl Entry {
 
     /// Whether this entry is a db or a backup in one file, or may be one.
     ///
-    /// Only regular files have `bytes`. WAL segments and delta snapshots do not count, because they contain only changes.
+    /// Only regular files have `bytes`. WAL segments and delta snapshots do not count, because they
+    /// contain only changes.
     pub fn may_be_backup(&self) -> bool {
-        let is_log = matches!(self.kind, EntryKind::Segment | EntryKind::Delta);
-        self.bytes.is_some() && !is_log && self.may_hold_data()
+        let has_only_changes = matches!(self.kind, EntryKind::Segment | EntryKind::Delta);
+        self.bytes.is_some() && !has_only_changes && self.may_hold_data()
     }
 
-    /// Whether this entry counts among the backups of its folder: a file outside any member or chain of deltas that is a backup or should
-    /// be one, even if it is damaged, encrypted or empty.
+    /// Whether this entry counts among the backups of its folder: a file outside any member or
+    /// chain of deltas that is a backup or should be one, even if it is damaged, encrypted or
+    /// empty.
     pub fn is_backup_of_folder(&self) -> bool {
         self.is_standalone_file() && (self.may_be_backup() || self.kind == EntryKind::Empty)
     }
 
-    /// Whether this entry may be an intact backup that a key, a permission or another program would open.
+    /// Whether this entry may be an intact backup that a key, a permission or another program would
+    /// open.
     pub fn is_inaccessible_backup(&self) -> bool {
         let is_unread = self.read_error().is_some() && self.missing_link_target().is_none();
         is_unread || matches!(self.kind, EntryKind::Locked(_))
     }
 
-    /// If this file could not be opened because it is encrypted or packed in a foreign format, returns what that would take: a key, or
-    /// another program. It does not matter whether the file is likely to be a backup.
+    /// If this file could not be opened because it is encrypted or packed in a foreign format,
+    /// returns what that would take: a key, or another program. It does not matter whether the file
+    /// is likely to be a backup.
     pub fn needs_to_open(&self) -> Option<Needs> {
         match self.kind {
             EntryKind::Locked(needs) | EntryKind::Ambiguous(Some(needs)) => Some(needs),
@@ -139,7 +146,8 @@ impl Entry {
         }
     }
 
-    /// The problem of the machine, such as a missing permission, because of which reading this entry failed.
+    /// The problem of the machine, such as a missing permission, because of which reading this
+    /// entry failed.
     pub fn read_fault(&self) -> Option<SystemFault> {
         match &self.kind {
             EntryKind::Unread(error) | EntryKind::UnreadableWithoutBackupName { error, .. } => {
@@ -162,7 +170,8 @@ impl Entry {
         self.bytes.is_some() && is_left_by_server(&self.path)
     }
 
-    /// Whether this entry belongs to a continuous archive, or to a chain of a full snapshot and its deltas.
+    /// Whether this entry belongs to a continuous archive, or to a chain of a full snapshot and its
+    /// deltas.
     pub fn is_part_of_archive(&self) -> bool {
         self.kind == EntryKind::ContinuousArchiveDir
             || FullOrDeltaSnapshotName::parse(&self.path).is_some()
@@ -174,14 +183,16 @@ impl Entry {
     }
 }
 
-/// Whether the file at `path` is neither part of a member dir nor, by its name, a full or delta snapshot of etcd-backup-restore.
+/// Whether the file at `path` is neither part of a member dir nor, by its name, a full or delta
+/// snapshot of etcd-backup-restore.
 pub(super) fn is_standalone(path: &Path) -> bool {
     let is_in = |folder: &str| path.parent().is_some_and(|parent| parent.ends_with(folder));
-    let is_of_member = is_left_by_server(path) || is_in("member/snap") || is_in("member/wal");
-    !is_of_member && FullOrDeltaSnapshotName::parse(path).is_none()
+    let belongs_to_member = is_left_by_server(path) || is_in("member/snap") || is_in("member/wal");
+    !belongs_to_member && FullOrDeltaSnapshotName::parse(path).is_none()
 }
 
-/// Whether `path` names a file that etcd has renamed because of damage, or a copy of its db in `snap`.
+/// Whether `path` names a file that etcd has renamed because of damage, or a copy of its db in
+/// `snap`.
 fn is_left_by_server(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_in_snap = path.parent().is_some_and(|parent| parent.ends_with("snap"));
@@ -190,7 +201,7 @@ fn is_left_by_server(path: &Path) -> bool {
         || (is_in_snap && is_named_like_etcd_temporary_db(path))
 }
 
-/// Whether etcd gives `path` to a db that a leader sends, during or after the download.
+/// Whether `path` is named like a db that a leader sends, during or after the download.
 pub(crate) fn is_db_from_leader(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_download = name.strip_prefix("tmp").is_some_and(|rest| rest.parse::<u64>().is_ok());
@@ -198,7 +209,7 @@ pub(crate) fn is_db_from_leader(path: &Path) -> bool {
     is_in_snap && (is_download || name.ends_with(".snap.db"))
 }
 
-/// Whether etcd gives the name of `path` to a copy of its db, or to a db that a leader sent.
+/// Whether `path` is named like etcd's temporary copy of its db, or like a db that a leader sent.
 pub(crate) fn is_named_like_etcd_temporary_db(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with("db.tmp") || name.starts_with("tmp") || name.ends_with(".snap.db")

@@ -1,6 +1,8 @@
-//! Lists everything below a path, alike in a directory, a tar or zip archive, and an object store.
+//! Lists everything below a path, in the same way for a directory, a tar or zip archive, and an
+//! object store.
 //!
-//! What cannot be read stays in the list, with its error. This module compares nothing, so the ledger may use it. Start at
+//! What cannot be read stays in the list, with its error. This module compares nothing, so the
+//! independent check in `recovery::ledger` may use it. Start at
 //! [`Inventory::below`]: `walk` visits the folders, and `classify` decides what each file is.
 
 mod classify;
