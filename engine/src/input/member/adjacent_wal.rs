@@ -17,18 +17,21 @@ use crate::{
 };
 
 impl Options {
-    /// The same for a job about a member's keys, whichever of its paths the caller has named.
+    /// Returns a copy with which the path of a member's `snap/db` stands for the whole member. It
+    /// is for jobs about a member's keys, whichever of its paths the caller has named.
     pub(crate) fn with_adjacent_wal(&self) -> Self {
         self.with_job(|job| job.applies_adjacent_wal = true)
     }
 
-    /// The same for a job that describes the file at `path`, as etcdutl does.
+    /// Returns a copy for a job that describes the file at `path` alone, as etcdutl does. A WAL
+    /// beside that file is ignored, unless another option needs it.
     pub(crate) fn without_adjacent_wal(&self, path: &Path) -> Self {
         let is_db_alone = !self.requires_wal() && dir_with_wal_of(path).is_some();
         Self { no_wal: self.no_wal || is_db_alone, ..self.clone() }
     }
 
-    /// The directory to open instead of `path`, if any.
+    /// Returns the data dir or member dir to open instead of `path`, if `path` is a member's db and
+    /// the job wants the WAL beside it.
     pub(super) fn dir_with_adjacent_wal(&self, path: &Path) -> Option<PathBuf> {
         let is_wanted = self.job.applies_adjacent_wal && !self.no_wal && self.wal_dir.is_none();
         if is_wanted { dir_with_wal_of(path) } else { None }
@@ -76,6 +79,7 @@ pub(super) fn open_db_with_wal(
     Ok(db_alone)
 }
 
+/// Formats `error` together with its innermost cause.
 fn message_with_cause(error: &Error) -> String {
     match iter::successors(error.source(), |cause| (*cause).source()).last() {
         Some(cause) => format!("{error}: {cause}"),

@@ -10,7 +10,7 @@ use super::{
     DbState, Error, NotReplayed, Opened, Options, WalFacts,
     db_check::{CheckScope, DbCheck, check_db, check_pages_before_replay, parse_member_db},
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
-    foreign_files::find_leftovers_of_other_raft_log,
+    foreign_files::find_foreign_files,
     new_wal::was_wal_recreated_for_existing_db,
     on_disk::MetaBeforeReplay,
     origin::StateOrigin,
@@ -26,6 +26,7 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
+/// A db, if there is one, and the member whose WAL is to be applied to it.
 pub(super) struct DbAndWal {
     pub located: Located,
     pub db_file: Option<Source>,
@@ -34,11 +35,13 @@ pub(super) struct DbAndWal {
     pub member_files: MemberFiles,
     /// Set if the db does not belong to the WAL's member. Then the contents must show that the WAL
     /// continues from it.
-    pub may_db_be_unrelated_to_wal: bool,
+    pub db_may_be_unrelated: bool,
     /// Set if the caller checks the records of the db as it is before the replay.
-    pub does_caller_check_records: bool,
+    pub caller_checks_records: bool,
 }
 
+/// Applies the WAL of `input` to its db in memory, as a server does when it starts. A damaged db or
+/// a failed replay is recorded in the result, and is not an error.
 pub(super) fn apply_wal(
     input: DbAndWal,
     options: &Options,
@@ -49,8 +52,8 @@ pub(super) fn apply_wal(
         db_file,
         still_compressed_db,
         member_files,
-        may_db_be_unrelated_to_wal,
-        does_caller_check_records,
+        db_may_be_unrelated,
+        caller_checks_records,
     } = input;
 
     let (raft_files, page_findings) = parallel::join(
@@ -60,19 +63,19 @@ pub(super) fn apply_wal(
     let raft_files = raft_files.map_err(Error::Wal)?;
     let page_findings =
         page_findings.map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
-    let file_before_replay = db_file
+    let meta_before_replay = db_file
         .as_ref()
         .and_then(|file| MetaBeforeReplay::describe(&Image::of_member(file.bytes())));
 
     let wal = raft_files.as_log();
     let mut raft_snapshots = raft_files.snapfiles();
     let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
-    if !may_db_be_unrelated_to_wal
+    if !db_may_be_unrelated
         && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
         && was_wal_recreated_for_existing_db(&member_files, wal, &db)
     {
         facts.was_recreated_for_existing_db = true;
-        ignore_raft_snapshots_of_lost_wal(wal, &mut raft_snapshots, &mut facts.foreign_files);
+        ignore_stale_snapfiles(wal, &mut raft_snapshots, &mut facts.foreign_files);
     }
 
     let builder = StateBuilder {
@@ -80,15 +83,15 @@ pub(super) fn apply_wal(
         wal,
         wal_facts: &facts,
         raft_snapshots,
-        may_db_be_unrelated_to_wal,
-        does_caller_check_records,
+        db_may_be_unrelated,
+        caller_checks_records,
         still_compressed_db: still_compressed_db.as_deref(),
         options,
         progress,
     };
     let BuiltState { db, db_check, replay_outcome } = builder.build(db_file, page_findings)?;
 
-    let mut opened = db.into_opened(located, file_before_replay, still_compressed_db);
+    let mut opened = db.into_opened(located, meta_before_replay, still_compressed_db);
     opened.wal_state = Some(WalState {
         raft_files,
         member_files,
@@ -100,8 +103,9 @@ pub(super) fn apply_wal(
     Ok(opened)
 }
 
-/// A server ignores them too. They are expected beside a recreated WAL, so none is reported.
-fn ignore_raft_snapshots_of_lost_wal(
+/// Removes the raft snapshots that belong to a lost WAL, which a server ignores too. Such files are
+/// expected beside a recreated WAL, so no snapfile is reported as foreign.
+fn ignore_stale_snapfiles(
     recreated_wal: &Log<'_>,
     raft_snapshots: &mut Vec<ReadSnapfile>,
     files_to_report: &mut Vec<PathBuf>,
@@ -114,6 +118,7 @@ fn ignore_raft_snapshots_of_lost_wal(
     raft_snapshots.retain(|snapshot| !belongs_to_lost_wal(snapshot));
 }
 
+/// Collects the facts about the WAL that do not depend on a replay.
 fn describe_wal(
     member_files: &MemberFiles,
     db_file: Option<&Source>,
@@ -122,10 +127,7 @@ fn describe_wal(
 ) -> WalFacts {
     let wal = raft_files.as_log();
     let has_segments = !member_files.segments.is_empty();
-    let is_wal_all_there_is_to_show = db_file.is_none() && has_segments;
-    let has_all_entries_since_bootstrap = wal.begins_at_first();
-    let last_index_written_by_restore = wal.restored();
-    let record_too_long_for_etcd_3_4 = wal.oversized;
+    let has_only_wal = db_file.is_none() && has_segments;
 
     WalFacts {
         first_index: wal.entries.first().map(|first| first.entry.index),
@@ -135,15 +137,16 @@ fn describe_wal(
         segments: member_files.segments.len(),
         end: has_segments.then(|| wal.end.clone()),
         metadata: wal.metadata,
-        begins_at_first: has_all_entries_since_bootstrap,
-        restored: last_index_written_by_restore,
-        foreign_files: find_leftovers_of_other_raft_log(member_files, raft_files, raft_snapshots),
-        oversized: record_too_long_for_etcd_3_4,
-        summary: is_wal_all_there_is_to_show.then(|| wal.summary()),
+        begins_at_first: wal.begins_at_first(),
+        restored: wal.restored(),
+        foreign_files: find_foreign_files(member_files, raft_files, raft_snapshots),
+        oversized: wal.oversized,
+        summary: has_only_wal.then(|| wal.summary()),
         was_recreated_for_existing_db: false,
     }
 }
 
+/// The resulting db, with the outcomes of the db check and of the replay.
 struct BuiltState {
     db: SelectedDb,
     db_check: DbCheck,
@@ -151,23 +154,26 @@ struct BuiltState {
 }
 
 impl BuiltState {
+    /// Creates a state to which no entry was applied. Whoever reads `db` will meet its damage, so
+    /// the findings of the check are dropped.
     fn with_unmodified_db(
         db: SelectedDb,
         mut db_check: DbCheck,
         replay_outcome: ReplayOutcome,
     ) -> Self {
-        db_check.drop_findings_that_readers_will_rediscover();
+        db_check.drop_hidden_findings();
         Self { db, db_check, replay_outcome }
     }
 
+    /// Creates the state for a member that cannot start because of `error`. If a damaged db is what
+    /// keeps the WAL from being applied, the outcome names that instead.
     fn without_replay(db_file: Option<Source>, db_check: DbCheck, error: BootError) -> Self {
         let is_db_empty_or_zeroed = db_check.state == DbState::Blank;
         let db_file = if is_db_empty_or_zeroed { None } else { db_file };
         let is_db_damaged = matches!(db_check.state, DbState::Unreadable | DbState::Damaged);
         let has_wal_to_replay = !matches!(error, BootError::NoLog { .. });
-        let has_db_damage_prevented_replay =
-            is_db_damaged && db_file.is_some() && has_wal_to_replay;
-        let replay_outcome = if has_db_damage_prevented_replay {
+        let is_blocked_by_db_damage = is_db_damaged && db_file.is_some() && has_wal_to_replay;
+        let replay_outcome = if is_blocked_by_db_damage {
             ReplayOutcome::DbDamaged
         } else {
             ReplayOutcome::Failed(NotReplayed::new(error.into()))
@@ -177,6 +183,8 @@ impl BuiltState {
         Self::with_unmodified_db(SelectedDb::from_file(db_file), db_check, replay_outcome)
     }
 
+    /// Creates the state for a replay that failed with `error`. If it began with an empty db, the
+    /// given db file is shown instead, if there is one.
     fn after_failed_replay(
         base_db_kind: Base,
         base_db: SelectedDb,
@@ -197,6 +205,7 @@ impl BuiltState {
         Self::with_unmodified_db(db, db_check, replay_outcome)
     }
 
+    /// Creates the state for a successful replay, whose changed pages are laid over `db` in memory.
     fn after_replay(
         base_db_kind: Base,
         mut db: SelectedDb,
@@ -220,31 +229,32 @@ impl BuiltState {
 struct SelectedDb {
     source: Source,
     origin: StateOrigin,
-    path_of_db_from_leader: Option<PathBuf>,
+    leader_db_path: Option<PathBuf>,
 }
 
 impl SelectedDb {
     fn from_file(source: Source) -> Self {
-        Self { source, origin: StateOrigin::File, path_of_db_from_leader: None }
+        Self { source, origin: StateOrigin::File, leader_db_path: None }
     }
 
-    /// The parameters describe the given db file, which need not be the selected one.
+    /// Converts this db into an [`Opened`] that has no WAL yet. The parameters describe the given
+    /// db file, which need not be the selected one.
     fn into_opened(
         self,
         located: Located,
-        file_before_replay: Option<MetaBeforeReplay>,
+        meta_before_replay: Option<MetaBeforeReplay>,
         still_compressed_db: Option<Arc<StillCompressedDb>>,
     ) -> Opened {
         let mut opened =
             Opened { origin: self.origin, ..Opened::without_wal(located, self.source) };
-        if let Some(path_of_db_from_leader) = self.path_of_db_from_leader {
-            opened.paths.db = path_of_db_from_leader;
+        if let Some(leader_db_path) = self.leader_db_path {
+            opened.paths.db = leader_db_path;
             return opened;
         }
 
         // The file was read as a member's db, so no checksum at its end was verified.
         opened.meta_before_replay =
-            file_before_replay.map(MetaBeforeReplay::without_unverified_checksum);
+            meta_before_replay.map(MetaBeforeReplay::without_unverified_checksum);
         let is_based_on_given_db = opened.origin.db_before_rebuild().is_none();
         if is_based_on_given_db {
             opened.still_compressed_db = still_compressed_db;
@@ -253,19 +263,21 @@ impl SelectedDb {
     }
 }
 
+/// Holds what is needed to choose a base db and to replay the WAL onto it.
 struct StateBuilder<'b, 'wal> {
     member_files: &'b MemberFiles,
     wal: &'b Log<'wal>,
     wal_facts: &'b WalFacts,
     raft_snapshots: Vec<ReadSnapfile>,
-    may_db_be_unrelated_to_wal: bool,
-    does_caller_check_records: bool,
+    db_may_be_unrelated: bool,
+    caller_checks_records: bool,
     still_compressed_db: Option<&'b StillCompressedDb>,
     options: &'b Options,
     progress: &'b dyn Progress,
 }
 
 impl<'wal> StateBuilder<'_, 'wal> {
+    /// Checks the db, decides where a server would start, and replays the WAL from there.
     fn build(
         self,
         db_file: Option<Source>,
@@ -275,7 +287,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
         // could replace the db, or if later checks could no longer see that some are missing.
         let can_wal_replace_damaged_db = self.wal_facts.can_rebuild_db();
         let may_replay_hide_revision_gap =
-            || !self.does_caller_check_records && self.will_replay_compact(db_file.as_ref());
+            || !self.caller_checks_records && self.will_replay_compact(db_file.as_ref());
         let scope = if can_wal_replace_damaged_db || may_replay_hide_revision_gap() {
             CheckScope::PagesAndRecords(self.options.depth)
         } else {
@@ -285,14 +297,13 @@ impl<'wal> StateBuilder<'_, 'wal> {
             .map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
 
         let intact_db_meta = meta_of_intact_db(db_file.as_ref(), &db_check);
-        let startup =
-            match self.plan_startup_like_etcd(intact_db_meta.as_ref(), db_check.meta.as_ref()) {
-                Ok(startup) => startup,
-                Err(error) => return Ok(BuiltState::without_replay(db_file, db_check, error)),
-            };
+        let startup = match self.plan_startup(intact_db_meta.as_ref(), db_check.meta.as_ref()) {
+            Ok(startup) => startup,
+            Err(error) => return Ok(BuiltState::without_replay(db_file, db_check, error)),
+        };
 
         let base_db = self.open_base_db(startup.base, db_file)?;
-        let is_db_from_leader = base_db.path_of_db_from_leader.is_some();
+        let is_db_from_leader = base_db.leader_db_path.is_some();
         if is_db_from_leader && !is_openable_db(&base_db.source) {
             return Ok(BuiltState {
                 db: base_db,
@@ -311,6 +322,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
         }
     }
 
+    /// Whether the WAL has a compaction that the db has not applied yet.
     fn will_replay_compact(&self, db_file: Option<&Source>) -> bool {
         let Some(Ok(db)) = db_file.map(parse_member_db) else { return false };
         let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) else { return false };
@@ -321,7 +333,10 @@ impl<'wal> StateBuilder<'_, 'wal> {
         unapplied_entries.any(|logged| logged.is_compaction())
     }
 
-    fn plan_startup_like_etcd(
+    /// Decides from which db and which entry to start, as etcd does. A missing or damaged db is not
+    /// replaced if that is known to lose writes. `intact_db_meta` is only set for an intact db, but
+    /// `readable_db_meta` also for a damaged one.
+    fn plan_startup(
         &self,
         intact_db_meta: Option<&MetaRecords>,
         readable_db_meta: Option<&MetaRecords>,
@@ -337,20 +352,22 @@ impl<'wal> StateBuilder<'_, 'wal> {
         let must_rebuild_db = intact_db_meta.is_none();
         if must_rebuild_db {
             let last_wal_index = wal.last_index().unwrap_or_default();
-            let would_rebuild_lose_newest_writes = db_index > last_wal_index;
-            if would_rebuild_lose_newest_writes {
+            let is_db_ahead_of_wal = db_index > last_wal_index;
+            if is_db_ahead_of_wal {
                 return Err(BootError::LogBehind { committed: db_index, last: last_wal_index });
             }
-            let would_rebuild_lose_writes_before_wal = wal_facts.was_recreated_for_existing_db;
-            if would_rebuild_lose_writes_before_wal {
+            let would_lose_older_writes = wal_facts.was_recreated_for_existing_db;
+            if would_lose_older_writes {
                 return Err(BootError::NewLog);
             }
         }
 
-        self.plan_startup_avoiding_broken_leader_db(intact_db_meta)
+        self.plan_usual_startup(intact_db_meta)
     }
 
-    fn plan_startup_avoiding_broken_leader_db(
+    /// Plans the startup that a server would choose, but avoids a db from the leader that cannot be
+    /// opened.
+    fn plan_usual_startup(
         &self,
         intact_db_meta: Option<&MetaRecords>,
     ) -> Result<Boot<'wal>, BootError> {
@@ -358,7 +375,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
 
         let usual_startup = Boot::new(member_files, wal, intact_db_meta, raft_snapshots)?;
         if let Base::Received(leader_db_index) = usual_startup.base
-            && let Some(path) = self.path_of_db_from_leader(leader_db_index)
+            && let Some(path) = self.leader_db_path(leader_db_index)
             && !open_db_file(path, options).is_ok_and(|file| is_openable_db(&file))
         {
             // The member's own db or the WAL alone may be enough. If not, the usual startup leads
@@ -372,12 +389,14 @@ impl<'wal> StateBuilder<'_, 'wal> {
         Ok(usual_startup)
     }
 
-    fn path_of_db_from_leader(&self, raft_index: u64) -> Option<&Path> {
+    fn leader_db_path(&self, raft_index: u64) -> Option<&Path> {
         let (_, path) =
             self.member_files.received.iter().find(|(index, _)| *index == raft_index)?;
         Some(path)
     }
 
+    /// Opens the db from which the replay starts. If that is not `db_file`, the origin of the
+    /// result keeps that file.
     fn open_base_db(
         &self,
         base_db_kind: Base,
@@ -389,21 +408,23 @@ impl<'wal> StateBuilder<'_, 'wal> {
         match base_db_kind {
             Base::Db => db_file.map(SelectedDb::from_file).ok_or_else(missing_db_error),
             Base::Received(raft_index) => {
-                let path = self.path_of_db_from_leader(raft_index).ok_or_else(missing_db_error)?;
+                let path = self.leader_db_path(raft_index).ok_or_else(missing_db_error)?;
                 Ok(SelectedDb {
                     source: open_db_file(path, self.options)?,
                     origin: StateOrigin::Rebuilt { db_before_rebuild: db_file },
-                    path_of_db_from_leader: Some(path.to_owned()),
+                    leader_db_path: Some(path.to_owned()),
                 })
             }
             Base::Empty => Ok(SelectedDb {
                 source: Source::from_bytes(empty_db()?),
                 origin: StateOrigin::Rebuilt { db_before_rebuild: db_file },
-                path_of_db_from_leader: None,
+                leader_db_path: None,
             }),
         }
     }
 
+    /// Parses the base db. Only the given db file can have left its values in a compressed
+    /// snapshot.
     fn parse_base_db<'db>(
         &'db self,
         base_db_kind: Base,
@@ -424,33 +445,30 @@ impl<'wal> StateBuilder<'_, 'wal> {
             .map_err(|error| prefer_file_changed_error(error.into(), Some(db_file)))
     }
 
-    /// Fails if the WAL does not belong to `db`.
+    /// Replays the WAL onto `db`, as far as the options say. Fails if the WAL does not belong to
+    /// `db`.
     fn replay_wal(
         &self,
         db: &bolt::Db<'_>,
         startup: &Boot<'wal>,
     ) -> Result<replay::Replayed, replay::Error> {
-        let Options { commit: uncommitted_entry_policy, to: last_index, .. } = *self.options;
-        let until = Until { commit: uncommitted_entry_policy, to: last_index };
+        let until = Until { commit: self.options.commit, to: self.options.to };
         let starts_from_db_file = startup.base == Base::Db;
 
-        let has_wal_restarted_at_index_1 = self.wal_facts.was_recreated_for_existing_db;
-        if starts_from_db_file && has_wal_restarted_at_index_1 {
-            return self.replay_without_comparing_db_and_wal(db, startup, until);
+        if starts_from_db_file && self.wal_facts.was_recreated_for_existing_db {
+            return self.replay_recreated_wal(db, startup, until);
         }
 
-        if starts_from_db_file && self.may_db_be_unrelated_to_wal {
-            self.require_wal_continues_db(db)?;
+        if starts_from_db_file && self.db_may_be_unrelated {
+            // The db must contain the values that the WAL wrote up to its consistent index.
+            replay::require_kin(db, self.wal, self.progress)?;
         }
         replay::replay(db, self.wal, startup, until, self.progress)
     }
 
-    fn require_wal_continues_db(&self, db: &bolt::Db<'_>) -> Result<(), replay::Error> {
-        replay::require_kin(db, self.wal, self.progress)
-    }
-
-    /// A recreated WAL counts from 1 again, so its first entries are not those that wrote the db.
-    fn replay_without_comparing_db_and_wal(
+    /// Replays a WAL that etcd began beside an existing db, without comparing the two. Such a WAL
+    /// counts from 1 again, so its first entries are not those that wrote the db.
+    fn replay_recreated_wal(
         &self,
         db: &bolt::Db<'_>,
         startup: &Boot<'wal>,
@@ -467,6 +485,8 @@ fn is_openable_db(db_file: &Source) -> bool {
     Image::of_member(db_file.bytes()).db(Limits::default()).is_ok()
 }
 
+/// Returns the `meta` records of the db, unless it is missing or damaged. If they lack raft's
+/// configuration, it is derived from the member list.
 fn meta_of_intact_db(db_file: Option<&Source>, db_check: &DbCheck) -> Option<MetaRecords> {
     let db_file = db_file?;
     if db_check.state != DbState::Sound {
@@ -475,13 +495,14 @@ fn meta_of_intact_db(db_file: Option<&Source>, db_check: &DbCheck) -> Option<Met
 
     let mut meta = db_check.meta.clone()?;
     if meta.conf_state.is_none() {
-        meta.conf_state = conf_state_from_member_list(db_file);
+        meta.conf_state = conf_state_from_members(db_file);
     }
     Some(meta)
 }
 
-/// etcd 3.4 stores raft's configuration only in raft snapshots, but the db lists the same members.
-fn conf_state_from_member_list(db_file: &Source) -> Option<ConfState> {
+/// Derives raft's configuration from the members in the db. etcd 3.4 stores it only in raft
+/// snapshots, but the db lists the same members.
+fn conf_state_from_members(db_file: &Source) -> Option<ConfState> {
     let db = Image::of_member(db_file.bytes()).db(Limits::default()).ok()?;
 
     let mut conf_state = ConfState::default();

@@ -1,4 +1,7 @@
 //! Finds the full snapshots and deltas of gardener's etcd-backup-restore in a directory.
+//!
+//! A *chain* is a full snapshot with the delta snapshots that follow it. A new *timeline* begins
+//! when the cluster's revision goes backwards.
 
 use std::{
     cmp::Ordering,
@@ -13,30 +16,32 @@ use crate::input::{
 const GARDENER_V1_DIR: &str = "v1";
 const GARDENER_V2_DIR: &str = "v2";
 
-/// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
+/// The files of etcd-backup-restore in a directory, and below it in `v2` or `v1/Backup-TIME`.
 #[derive(Debug, Default)]
 pub(crate) struct GardenerBackupDir {
-    /// In the order of their revisions.
+    /// The chains, in the order of their revisions.
     pub chains: Vec<DeltaChain>,
+    /// The deltas whose full snapshot is missing.
     orphaned_deltas: Vec<Stored>,
     multipart_upload_dirs: Vec<PathBuf>,
 }
 
 struct PendingDir {
     path: PathBuf,
-    may_have_subdir_per_backup: bool,
+    /// Whether to search its subdirectories that are named `Backup-TIME`.
+    may_have_backup_dirs: bool,
 }
 
 impl GardenerBackupDir {
-    /// Returns `None` if there is no full snapshot. `unapplied::find_other_backups` reports a
-    /// directory that cannot be listed.
+    /// Collects the chains in `root`, or returns `None` if there is no full snapshot. A directory
+    /// that cannot be listed is skipped, because `unapplied::find_other_backups` reports it.
     pub(super) fn scan(root: &Path, unpacking: &Unpacking) -> Option<Self> {
         let mut files = Vec::new();
         let mut multipart_upload_dirs = Vec::new();
         let mut pending_dirs = vec![
-            PendingDir { path: root.join(GARDENER_V1_DIR), may_have_subdir_per_backup: true },
-            PendingDir { path: root.join(GARDENER_V2_DIR), may_have_subdir_per_backup: false },
-            PendingDir { path: root.to_owned(), may_have_subdir_per_backup: true },
+            PendingDir { path: root.join(GARDENER_V1_DIR), may_have_backup_dirs: true },
+            PendingDir { path: root.join(GARDENER_V2_DIR), may_have_backup_dirs: false },
+            PendingDir { path: root.to_owned(), may_have_backup_dirs: true },
         ];
 
         while let Some(dir) = pending_dirs.pop() {
@@ -51,9 +56,8 @@ impl GardenerBackupDir {
 
             for subdir in listing.folders {
                 let name = subdir.file_name().unwrap_or_default().as_encoded_bytes();
-                if dir.may_have_subdir_per_backup && name.starts_with(b"Backup-") {
-                    pending_dirs
-                        .push(PendingDir { path: subdir, may_have_subdir_per_backup: false });
+                if dir.may_have_backup_dirs && name.starts_with(b"Backup-") {
+                    pending_dirs.push(PendingDir { path: subdir, may_have_backup_dirs: false });
                 } else if FullOrDeltaSnapshotName::parse_chunk_dir(&subdir).is_some() {
                     multipart_upload_dirs.push(subdir);
                 }
@@ -68,7 +72,8 @@ impl GardenerBackupDir {
         self.chains.iter().flat_map(DeltaChain::files).chain(&self.orphaned_deltas)
     }
 
-    /// The files outside `opened_chain` that its state at `reached_revision` may lack.
+    /// Lists the files outside `opened_chain` whose data may be missing from its state at
+    /// `reached_revision`: other timelines, deltas without a full snapshot, and unfinished uploads.
     pub(super) fn ignored_data_files(
         &self,
         opened_chain: &DeltaChain,
@@ -119,6 +124,7 @@ impl GardenerBackupDir {
     }
 }
 
+/// Groups the files that lie directly in `dir` into chains.
 pub(super) fn list_chains(
     dir: &Path,
     unpacking: &Unpacking,
@@ -126,6 +132,7 @@ pub(super) fn list_chains(
     Ok(group_into_chains(&unpacking.list_folder(dir, Listed::Files)?.files).chains)
 }
 
+/// If `delta_path` is a delta snapshot, returns its chain without the later deltas.
 pub(super) fn chain_ending_with_delta(
     delta_path: &Path,
     unpacking: &Unpacking,

@@ -18,7 +18,7 @@ impl RevisionBounds {
     }
 }
 
-/// How much of the state the member's own files prove to be committed.
+/// Says how much of the state the member's own files prove to be committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -31,7 +31,8 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Whether a change at `revision` comes from an entry that is not known to be committed.
+    /// Returns whether a change at `revision` comes from an entry that is not known to be
+    /// committed.
     pub fn lacks(&self, revision: i64) -> bool {
         self.entries_uncommitted > 0
             && self.revision_committed.is_some_and(|last_committed| revision > last_committed)
@@ -39,7 +40,7 @@ impl Committed {
 }
 
 impl Opened {
-    /// How much of the state is known to be committed.
+    /// Returns how much of the state is known to be committed.
     pub fn committed(&self) -> Committed {
         let known_from_salvage = self.losses().and_then(|salvage_report| salvage_report.committed);
         if let Some(committed) = known_from_salvage {
@@ -53,13 +54,13 @@ impl Opened {
         }
 
         let revision = self.known_current_revision();
-        if let Some(before_rewind) = self.original_with_later_revisions() {
-            let commit_state_before_rewind = before_rewind.committed();
+        if let Some(original) = self.original_with_later_revisions() {
+            let original_committed = original.committed();
             let includes_uncommitted =
-                revision.is_some_and(|revision| commit_state_before_rewind.lacks(revision));
+                revision.is_some_and(|revision| original_committed.lacks(revision));
             if includes_uncommitted {
                 // The copy has no entries to count, so the count of the original is an upper bound.
-                return commit_state_before_rewind;
+                return original_committed;
             }
         }
         Committed { entries_uncommitted: 0, revision_committed: revision }

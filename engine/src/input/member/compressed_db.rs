@@ -1,4 +1,4 @@
-//! An input whose db has left its values in a compressed snapshot, and how to decompress it.
+//! Handles an input whose db has left its values in a compressed snapshot, and decompresses it.
 
 use super::{Error, Opened, read_cache::ReadCache};
 use crate::{
@@ -13,12 +13,12 @@ impl Opened {
         self.still_compressed_db.as_deref()
     }
 
-    pub(super) fn has_wal_changes_on_top_of(&self, snapshot: &StillCompressedDb) -> bool {
-        let pages_in_memory = self.bytes();
-        snapshot.has_applied_wal(pages_in_memory)
+    /// Whether WAL entries have changed the db since it was read from `snapshot`.
+    pub(super) fn has_wal_changes_over(&self, snapshot: &StillCompressedDb) -> bool {
+        snapshot.has_applied_wal(self.bytes())
     }
 
-    /// The values of the key space.
+    /// Returns a reader for the values of the key space, which may still be compressed.
     pub(crate) fn values(&self) -> ValueReader<'_> {
         ValueReader::new(self.still_compressed_db(), self.bytes())
     }
@@ -45,21 +45,22 @@ impl Opened {
         decompressed.map(Some).map_err(|error| Error::from_archive_error(&self.paths.db, error))
     }
 
+    /// Decompresses the snapshot to a temporary file, and opens that. Fails if the snapshot is
+    /// damaged, or if a WAL was applied, whose changes the new file would lack.
     fn decompress_snapshot(
         &self,
         compressed_snapshot: &StillCompressedDb,
         progress: &dyn Progress,
     ) -> Result<Self, archive::Error> {
-        if self.has_wal_changes_on_top_of(compressed_snapshot) {
+        if self.has_wal_changes_over(compressed_snapshot) {
             let message = "cannot decompress the snapshot after WAL entries have been applied to it, because those changes would be lost";
             return Err(archive::Error::Undecodable(message.into()));
         }
 
-        let no_hints_for_parallel_hashing = Sha256IntermediateStates::NONE;
         let no_output_dir = None;
         let (temp_file, verification, _sha256) = archive::decompress(
             &compressed_snapshot.container,
-            no_hints_for_parallel_hashing,
+            Sha256IntermediateStates::NONE,
             &compressed_snapshot.temp_file_policy,
             no_output_dir,
             progress,
@@ -82,16 +83,17 @@ impl Opened {
         let decompressed =
             self.decompress_snapshot(compressed_snapshot, progress).map_err(archive_error);
 
+        // With the intermediate SHA-256 states, the checksum can be computed in parallel.
         if let Some(unpacked) = &mut self.unpack_report {
-            let midstates_for_parallel_hashing = compressed_snapshot
+            let midstates = compressed_snapshot
                 .container
                 .sha256_intermediate_states()
                 .map_err(|error| archive_error(error.into()))?;
-            unpacked.sha256_intermediate_states =
-                midstates_for_parallel_hashing.unwrap_or_default();
+            unpacked.sha256_intermediate_states = midstates.unwrap_or_default();
         }
 
-        // What was verified must be what was decompressed.
+        // The file must be unchanged, so that the data that was verified is the data that was
+        // decompressed.
         self.check_state()?;
         self.db_bytes = decompressed?.db_bytes;
         self.still_compressed_db = None;

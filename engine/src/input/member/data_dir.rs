@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     Error, Opened, Options,
     apply_wal::{DbAndWal, apply_wal},
-    db_file::{DbWithoutBuckets, open_db_file, refuse_bbolt_db_of_other_program},
+    db_file::{DbWithoutBuckets, open_db_file, refuse_other_program},
     replaced_values::correct_records_before_replay,
 };
 use crate::{
@@ -14,6 +14,8 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
+/// Opens a member's db and applies its WAL, unless [`Options::no_wal`] is set. The db may only be
+/// missing if the WAL is read.
 pub(super) fn open_member(
     located: Located,
     options: &Options,
@@ -40,8 +42,8 @@ pub(super) fn open_member(
         db_file,
         still_compressed_db: None,
         member_files,
-        may_db_be_unrelated_to_wal: false,
-        does_caller_check_records: false,
+        db_may_be_unrelated: false,
+        caller_checks_records: false,
     };
     apply_wal(input, options, progress)
 }
@@ -56,6 +58,8 @@ pub(super) fn open_packed_member(
     Ok(opened.unpacked_from(member.unpacked()))
 }
 
+/// Opens the member's db file, or returns `None` if it does not exist. The db of another program is
+/// an error.
 fn open_db_if_present(located: &Located, options: &Options) -> Result<Option<Source>, Error> {
     if !options.unpacking.file_exists(&located.db)? {
         return Ok(None);
@@ -63,6 +67,6 @@ fn open_db_if_present(located: &Located, options: &Options) -> Result<Option<Sou
 
     let db_file = open_db_file(&located.db, options)?;
     let image = Image::of_member(db_file.bytes());
-    refuse_bbolt_db_of_other_program(&located.db, image, DbWithoutBuckets::Accept, options)?;
+    refuse_other_program(&located.db, image, DbWithoutBuckets::Accept, options)?;
     Ok(Some(db_file))
 }

@@ -11,7 +11,7 @@ use crate::{
     keyspace::snapshot::{Depth, Image, verify_records},
 };
 
-/// The state of a member's database file.
+/// Describes the condition of a member's database file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DbState {
     /// Pages, records and history are sound, as far as they were checked.
@@ -30,7 +30,7 @@ pub enum DbState {
 #[derive(Debug)]
 pub(super) struct DbCheck {
     pub state: DbState,
-    /// Its settings, if they can be read.
+    /// The records of its bucket `meta`, if they can be read.
     pub meta: Option<MetaRecords>,
     /// Its members, if it is sound and has a log.
     pub members: Option<DbMembers>,
@@ -40,6 +40,7 @@ pub(super) struct DbCheck {
     pub page_findings: Option<Vec<Finding>>,
     /// Whether it has a stored freelist.
     pub has_freelist: bool,
+    /// Why it cannot be opened, if it is unreadable.
     pub open_error: Option<bolt::Error>,
 }
 
@@ -56,12 +57,14 @@ impl DbCheck {
         }
     }
 
-    /// Whoever reads an unmodified db meets its damage, so the check need not report that too.
-    pub fn drop_findings_that_readers_will_rediscover(&mut self) {
+    /// Forgets the findings in the file. Whoever reads an unmodified db meets its damage, so the
+    /// check need not report that too.
+    pub fn drop_hidden_findings(&mut self) {
         self.findings_hidden_by_replay.clear();
     }
 }
 
+/// Parses a member's db file, ignoring a checksum at its end.
 pub(super) fn parse_member_db(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
     let db_bytes = Image::of_member(file.bytes()).database();
     Image::without_trailer(db_bytes).db(Limits::default())
@@ -81,16 +84,19 @@ pub(super) fn check_pages_before_replay(
     }
 }
 
+/// How much of a db is checked before a replay.
 #[derive(Clone, Copy)]
 pub(super) enum CheckScope {
     PagesOnly,
     PagesAndRecords(Depth),
 }
 
-/// The page findings come from [`check_pages_before_replay`].
+/// Determines the condition of a member's db file. `page_findings` comes from
+/// [`check_pages_before_replay`], and is `None` if that checked nothing. The records are only
+/// checked if `scope` asks for it and the pages are intact.
 pub(super) fn check_db(
     db_file: Option<&Source>,
-    page_findings_if_checked: Option<Vec<Finding>>,
+    page_findings: Option<Vec<Finding>>,
     scope: CheckScope,
     progress: &dyn Progress,
 ) -> Result<DbCheck, Error> {
@@ -106,9 +112,9 @@ pub(super) fn check_db(
     };
 
     let meta = MetaRecords::read(&Store::new(db)).ok().map(|(meta, _)| meta);
-    let Some(page_findings) = page_findings_if_checked else {
-        let presumed_intact_until_checked = DbCheck::new(DbState::Sound);
-        return Ok(DbCheck { meta, ..presumed_intact_until_checked });
+    let Some(page_findings) = page_findings else {
+        // The db counts as intact until a later step checks it.
+        return Ok(DbCheck { meta, ..DbCheck::new(DbState::Sound) });
     };
 
     let is_damage = |finding: &Finding| finding.hinders(Purpose::Serving);
@@ -138,7 +144,7 @@ impl Opened {
         self.wal_state.as_ref().map(|wal| &wal.db_check)
     }
 
-    /// The state of the member's database file, or `None` if the log was not read.
+    /// Returns the condition of the member's database file, or `None` if the WAL was not read.
     pub fn db_state(&self) -> Option<DbState> {
         self.db_check().map(|check| check.state)
     }
@@ -153,37 +159,36 @@ impl Opened {
         self.db_check().map_or(&[], |check| &check.findings_hidden_by_replay)
     }
 
-    /// The findings in the pages of the resulting state, if they were checked on opening and are
-    /// sound.
+    /// Returns the findings in the pages of the resulting state, if opening has shown that these
+    /// pages are intact. `None` means that the caller must check them.
     pub fn known_pages(&self) -> Option<&[Finding]> {
         let wal = self.wal_state.as_ref()?;
         let is_db_intact = wal.db_check.state == DbState::Sound;
-        let harmless_findings_in_file =
+        let harmless_findings =
             if is_db_intact { wal.db_check.page_findings.as_deref() } else { None };
         let is_reading_own_db = self.db_before_rebuild().is_none();
 
-        // The findings describe the file, not its patched copy. `file_findings` reports them.
-        let findings_in_db_built_in_memory: &[Finding] = &[];
+        // A db that was built or patched in memory has no findings. Those of the check describe the
+        // file, and `file_findings` reports them.
+        let no_findings: &[Finding] = &[];
         match &wal.replay_outcome {
             ReplayOutcome::Replayed(replay) => {
-                let is_intact_file_patched_by_replay =
-                    replay.applied > 0 && harmless_findings_in_file.is_some();
+                let is_intact_and_patched = replay.applied > 0 && harmless_findings.is_some();
                 match replay.base {
-                    Base::Db if is_intact_file_patched_by_replay => {
-                        Some(findings_in_db_built_in_memory)
-                    }
-                    Base::Db => harmless_findings_in_file,
-                    Base::Empty => Some(findings_in_db_built_in_memory),
-                    Base::Received(_unchecked_leader_db_index) => None,
+                    Base::Db if is_intact_and_patched => Some(no_findings),
+                    Base::Db => harmless_findings,
+                    Base::Empty => Some(no_findings),
+                    // A db from the leader has not been checked.
+                    Base::Received(_) => None,
                 }
             }
-            ReplayOutcome::Failed(_) if is_reading_own_db => harmless_findings_in_file,
+            ReplayOutcome::Failed(_) if is_reading_own_db => harmless_findings,
             ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,
         }
     }
 
-    /// The settings in the member's db file, before the WAL was applied. `None` if they cannot be
-    /// read.
+    /// The `meta` records in the member's db file, before the WAL was applied. `None` if they
+    /// cannot be read.
     pub(crate) fn meta_on_disk(&self) -> Option<&MetaRecords> {
         self.db_check()?.meta.as_ref()
     }

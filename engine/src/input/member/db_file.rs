@@ -1,4 +1,4 @@
-//! The steps on a db file that all kinds of input share. None of them changes the file.
+//! Opens, checks and patches a db file for all kinds of input. The file itself never changes.
 
 use std::path::Path;
 
@@ -18,7 +18,8 @@ pub(super) fn open_db_file(path: &Path, options: &Options) -> Result<Source, Err
     db_file.map_err(|source| Error::Open { path: path.to_path_buf(), source })
 }
 
-/// A server leaves such a db in its member dir if it is killed before its first commit.
+/// Whether a db without buckets counts as etcd's. A server leaves such a db in its member dir if it
+/// is killed before its first commit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DbWithoutBuckets {
     Accept,
@@ -27,7 +28,7 @@ pub(super) enum DbWithoutBuckets {
 
 /// Refuses a database of another program. Anything that cannot be opened is accepted here and
 /// handled later.
-pub(super) fn refuse_bbolt_db_of_other_program(
+pub(super) fn refuse_other_program(
     path: &Path,
     image: Image<'_>,
     without_buckets: DbWithoutBuckets,
@@ -48,22 +49,22 @@ pub(super) fn refuse_bbolt_db_of_other_program(
     Err(Error::NotEtcd { path: path.to_path_buf(), found: not_etcd })
 }
 
-pub(super) fn split_into_db_and_checksum<'a>(
-    bytes: &'a [u8],
-    unpacked: Option<&'a Unpacked>,
-) -> Image<'a> {
-    let midstates_for_parallel_hashing = unpacked
+/// Splits `bytes` into the db and its SHA-256 checksum. If unpacking has provided intermediate
+/// SHA-256 states, the image gets them, so that it can be hashed in parallel.
+pub(super) fn split_checksum<'a>(bytes: &'a [u8], unpacked: Option<&'a Unpacked>) -> Image<'a> {
+    let midstates = unpacked
         .map_or(Sha256IntermediateStates::NONE, |unpacked| &unpacked.sha256_intermediate_states);
-    Image::split(bytes).with_sha256_checkpoints(midstates_for_parallel_hashing)
+    Image::split(bytes).with_sha256_checkpoints(midstates)
 }
 
-/// If there is a checksum, it must match, because a WAL is only applied to an intact database.
+/// Returns the db in `snapshot` without its SHA-256 checksum. If there is a checksum, it must
+/// match, because a WAL is only applied to an intact database.
 pub(super) fn verify_and_strip_checksum(
     path: &Path,
     snapshot: Source,
     unpacked: Option<&Unpacked>,
 ) -> Result<Source, Error> {
-    let image = split_into_db_and_checksum(snapshot.bytes(), unpacked);
+    let image = split_checksum(snapshot.bytes(), unpacked);
     if let Trailer::Present(stored_checksum) = image.trailer()
         && image.digest() != stored_checksum
     {
@@ -75,11 +76,13 @@ pub(super) fn verify_and_strip_checksum(
     snapshot.overlaid(len_without_checksum, no_writes).map_err(overlay_error)
 }
 
+/// Lays the pages of `patch` over `db_file` in memory.
 pub(super) fn patch_in_memory(db_file: Source, patch: &Patched) -> Result<Source, Error> {
     db_file.overlaid(patch.offset, &patch.writes()).map_err(overlay_error)
 }
 
-/// The file may have changed before its copy was made.
+/// Converts an error of [`Source::overlaid`], which may mean that the file changed before its copy
+/// was made.
 fn overlay_error(source: source::Error) -> Error {
     match &source {
         source::Error::Changed { path, .. } => Error::Moved { path: path.clone(), source },
@@ -87,7 +90,8 @@ fn overlay_error(source: source::Error) -> Error {
     }
 }
 
-/// If `db_file` has changed, `error` may only be a consequence of that.
+/// Replaces `error` by [`Error::Moved`] if `db_file` has changed, because `error` may only be a
+/// consequence of that.
 pub(super) fn prefer_file_changed_error(error: Error, db_file: Option<&Source>) -> Error {
     let Some(db_file) = db_file else { return error };
     if matches!(error, Error::Interrupted(_)) {

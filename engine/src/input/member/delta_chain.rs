@@ -21,16 +21,16 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
-/// Opens the chain that reaches furthest, or the one of its timeline that has the revision
-/// [`Options::to`].
-pub(super) fn open_chain_with_highest_wanted_revision(
+/// Opens the newest chain of the newest timeline. If [`Options::to`] names a revision, opens the
+/// last chain of that timeline that does not begin after it.
+pub(super) fn open_best_chain(
     path: &Path,
     directory: &GardenerBackupDir,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let target_revision = requested_delta_revision_or_max(options);
-    let current_chains = chains_since_last_revision_drop(&directory.chains);
+    let target_revision = delta_target_revision(options);
+    let current_chains = chains_of_newest_timeline(&directory.chains);
     let begins_by_target = |chain: &&DeltaChain| *chain.revisions().start() <= target_revision;
     let Some(chain) = current_chains.clone().rfind(begins_by_target) else {
         let why = format!("all full snapshots are newer than revision {target_revision}");
@@ -41,8 +41,9 @@ pub(super) fn open_chain_with_highest_wanted_revision(
     opened.revision_times_from_file_names =
         current_chains.flat_map(revision_times_from_file_names).collect();
 
-    let omits_later_revisions_on_request = options.to.is_some();
-    let warn_above_revision = if omits_later_revisions_on_request {
+    // Later revisions need no warning if the caller has asked to leave them out.
+    let has_target = options.to.is_some();
+    let warn_above_revision = if has_target {
         i64::MAX
     } else {
         opened.known_current_revision().unwrap_or(*chain.revisions().start())
@@ -51,7 +52,7 @@ pub(super) fn open_chain_with_highest_wanted_revision(
     Ok(opened)
 }
 
-fn chains_since_last_revision_drop(
+fn chains_of_newest_timeline(
     chains: &[DeltaChain],
 ) -> impl DoubleEndedIterator<Item = &DeltaChain> + Clone {
     let newest_timeline = chains.last().map(|chain| chain.timeline);
@@ -77,48 +78,44 @@ pub(super) fn open_chain(
     }
 
     opened.revision_times_from_file_names = revision_times_from_file_names(chain).collect();
-    opened.remarks.extend(warn_that_exclude_tags_are_ignored(path, chain, &options.unpacking));
-    report_if_target_revision_missed(&mut opened, chain, options);
-    opened.warn_of_ignored_data_files(overlapping_deltas(
-        chain,
-        requested_delta_revision_or_max(options),
-    ));
+    opened.remarks.extend(unread_tags_warning(path, chain, &options.unpacking));
+    report_missed_target(&mut opened, chain, options);
+    opened.warn_of_ignored_data_files(overlapping_deltas(chain, delta_target_revision(options)));
     Ok(opened)
 }
 
-fn requested_delta_revision_or_max(options: &Options) -> i64 {
+/// Returns the last revision to apply, or `i64::MAX` if the caller has named none.
+fn delta_target_revision(options: &Options) -> i64 {
     const NO_LIMIT: i64 = i64::MAX;
     options.to.map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
 }
 
+/// Opens the full snapshot of `chain`. It can only stay compressed if there are no deltas to apply.
 fn open_full_snapshot(
     chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let must_unpack_to_apply_deltas = !chain.deltas.is_empty();
-    let needed_content = match options.job.needed_content.parts_to_scan_instead_of_unpacking() {
-        Some(parts_to_scan) if !must_unpack_to_apply_deltas => {
-            NeededContent::scan_of(parts_to_scan)
-        }
+    let has_deltas = !chain.deltas.is_empty();
+    let needed_content = match options.job.needed_content.parts_to_scan() {
+        Some(parts_to_scan) if !has_deltas => NeededContent::scan_of(parts_to_scan),
         _ => NeededContent::DB_UNPACKED_IN_TEMP_DIR,
     };
 
-    let no_target_revision = None;
-    let snapshot_options = Options {
-        to: no_target_revision,
-        ..options.with_job(|job| job.needed_content = needed_content)
-    };
+    let snapshot_options =
+        Options { to: None, ..options.with_job(|job| job.needed_content = needed_content) };
     open_file(Located::file(&chain.full_snapshot.path), &snapshot_options, progress)
 }
 
+/// Applies the deltas of `chain` to its full snapshot in memory. A damaged delta ends the replay
+/// with a finding, and is not an error.
 fn apply_deltas(
     full_snapshot: Opened,
     chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let file_before_replay = full_snapshot.meta_before_replay();
+    let meta_before_replay = full_snapshot.meta_before_replay();
     let Opened {
         paths: located,
         db_bytes: source,
@@ -133,14 +130,14 @@ fn apply_deltas(
     let replay_error =
         |source| Error::Deltas { path: chain.full_snapshot.path.clone(), source: Box::new(source) };
     let mut replay = DeltaApplier::new(db).map_err(replay_error)?;
-    let applied = replay_until_target_or_damage(&mut replay, chain, options, progress)?;
+    let applied = replay_deltas(&mut replay, chain, options, progress)?;
     let (patch, new_lease_count) = replay.finish().map_err(replay_error)?;
     let patched_db = patch_in_memory(db_file, &patch)?;
 
     remarks.extend(applied.findings(chain, new_lease_count));
     Ok(Opened {
-        meta_before_replay: file_before_replay,
-        // The metadata describes the full snapshot alone.
+        meta_before_replay,
+        // The manifest describes the full snapshot alone.
         unpack_report: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
         remarks,
         ignored_data_files,
@@ -153,6 +150,7 @@ fn apply_deltas(
     })
 }
 
+/// Records which deltas were applied, and the damage that stopped the replay, if any.
 struct AppliedDeltas {
     paths: Vec<PathBuf>,
     snapshot_revision: i64,
@@ -161,6 +159,7 @@ struct AppliedDeltas {
 }
 
 impl AppliedDeltas {
+    /// Reports the applied deltas, the leases whose TTL is unknown, and the damage.
     fn findings(&self, chain: &DeltaChain, new_lease_count: u64) -> Vec<Finding> {
         let message = format!(
             "applied {} to {}, from revision {} to {}",
@@ -184,14 +183,16 @@ impl AppliedDeltas {
     }
 }
 
-fn replay_until_target_or_damage(
+/// Applies the deltas of `chain` in order, until the target revision is reached or a delta cannot
+/// be applied.
+fn replay_deltas(
     replay: &mut DeltaApplier<'_>,
     chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<AppliedDeltas, Error> {
     let snapshot_revision = replay.revision;
-    let target_revision = requested_delta_revision_or_max(options);
+    let target_revision = delta_target_revision(options);
     let mut paths = Vec::new();
     let mut damage = None;
 
@@ -228,13 +229,14 @@ fn replay_until_target_or_damage(
     Ok(AppliedDeltas { paths, snapshot_revision, reached_revision: replay.revision, damage })
 }
 
+/// A revision, and a time by which it had been written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RevisionTime {
     pub revision: i64,
     pub written_by: Time,
 }
 
-/// The last revision of each file, and the end of the second in which the file was named.
+/// Pairs the last revision of each file with the end of the second that its name shows.
 fn revision_times_from_file_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
     let names = chain.files().filter_map(|file| FullOrDeltaSnapshotName::parse(&file.path));
     let end_of_second = |unix_time: i64| Time::from_seconds(unix_time.saturating_add(1));
@@ -244,12 +246,9 @@ fn revision_times_from_file_names(chain: &DeltaChain) -> impl Iterator<Item = Re
     })
 }
 
-/// A warning for objects, which can have the tag. A copy in a file system has lost it.
-fn warn_that_exclude_tags_are_ignored(
-    path: &Path,
-    chain: &DeltaChain,
-    unpacking: &Unpacking,
-) -> Option<Finding> {
+/// Warns that the tag that excludes a snapshot was not read. Only files in an object store can have
+/// that tag, because a copy in a file system loses it.
+fn unread_tags_warning(path: &Path, chain: &DeltaChain, unpacking: &Unpacking) -> Option<Finding> {
     let is_in_tar_or_zip = || unpacking.multi_file_backup_unpacked_from(path).is_some();
     let is_in_object_store =
         is_url(&chain.full_snapshot.path) && !path.starts_with("file://") && !is_in_tar_or_zip();
@@ -258,12 +257,14 @@ fn warn_that_exclude_tags_are_ignored(
     is_in_object_store.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 
-fn report_if_target_revision_missed(opened: &mut Opened, chain: &DeltaChain, options: &Options) {
+/// Records the deltas that could not be applied, and warns if the state does not have the revision
+/// that the caller has requested.
+fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Options) {
     let reached_revision = opened.known_current_revision();
-    let target_revision = requested_delta_revision_or_max(options);
+    let target_revision = delta_target_revision(options);
 
     if reached_revision < Some(target_revision) {
-        // The damage that has stopped them has its own finding.
+        // The damage that has stopped the replay has its own finding.
         let reason = "a delta snapshot that cannot be applied because of damage or a gap";
         for delta in &chain.deltas {
             if Some(last_revision_by_name(delta)) > reached_revision {
@@ -283,6 +284,8 @@ fn report_if_target_revision_missed(opened: &mut Opened, chain: &DeltaChain, opt
     }
 }
 
+/// Lists the deltas that repeat some of the applied revisions of their predecessor. A second copy
+/// of the same file does not count.
 fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<UnappliedSource> {
     let reason = "some revisions are in both this delta snapshot and the previous one, and the two copies were not compared";
 
@@ -301,7 +304,8 @@ fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied
     overlapping
 }
 
-/// If the caller has named one file of a chain, records the deltas after it.
+/// If `path` is one file of a chain, warns of the later deltas of its timeline, and records them as
+/// not applied.
 pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &Unpacking) {
     let Some(opened_name) = FullOrDeltaSnapshotName::parse(path) else { return };
     let Some(dir) = path.parent() else { return };

@@ -1,4 +1,5 @@
-//! Relates an opened input to the id that a restore derives from it.
+//! Recognises a cluster that was restored from an opened input, by the cluster id that a restore
+//! derives from the data.
 
 use super::Opened;
 use crate::{
@@ -17,21 +18,25 @@ use crate::{
 };
 
 impl Opened {
-    /// The status hash and the number of key-value pairs, without decompressing anything again.
+    /// Returns the hash of `snapshot status` and the number of key-value pairs, without
+    /// decompressing anything again.
     pub(crate) fn status_hash(&self, progress: &dyn Progress) -> Result<(u32, u64), ReadError> {
         let Some(snapshot) = self.still_compressed_db() else {
             return status_hash(&self.database()?, progress);
         };
-        let of_snapshot = snapshot.tree_summary.status_hash;
-        if !self.has_wal_changes_on_top_of(snapshot) {
-            return Ok((of_snapshot.crc.value(), of_snapshot.entries));
+        let snapshot_hash = snapshot.tree_summary.status_hash;
+        if !self.has_wal_changes_over(snapshot) {
+            return Ok((snapshot_hash.crc.value(), snapshot_hash.entries));
         }
-        // The outline has the changes from the WAL, and the snapshot has the older values.
-        let (of_outline, entries) = status_hash(&self.database()?, progress)?;
-        Ok((of_snapshot.crc.value() ^ of_outline, entries))
+
+        // The outline, which is the db in memory without its compressed values, has the changes
+        // from the WAL. The snapshot has the older values.
+        let (outline_crc, entries) = status_hash(&self.database()?, progress)?;
+        Ok((snapshot_hash.crc.value() ^ outline_crc, entries))
     }
 
-    /// The restore that began `log`, if its cluster id proves that it restored all of this backup.
+    /// Returns the restore that began `log`, if the cluster id in `log` was derived from this
+    /// backup, which proves that all of it was restored.
     pub(crate) fn restore_proven_by(
         &self,
         log: &Log<'_>,
@@ -41,6 +46,7 @@ impl Opened {
         let key_space = KeySpace::open(&Store::new(self.database()?))?;
         let (status, revision) = (self.status_hash(progress)?, key_space.revision_to_bump());
 
+        // The id also depends on whether the restore cleared the alarms, so try both.
         let bump = [false, true].into_iter().find_map(|clears_alarms| {
             RestoredData { status, revision, clears_alarms, changes: None }.bump_in(id, &members)
         });
@@ -51,10 +57,11 @@ impl Opened {
     }
 }
 
-/// The id and the first members of the cluster, if a restore began `log`.
+/// Returns the id and the first members of the cluster, if a restore began `log`.
 pub(crate) fn restored_cluster(log: &Log<'_>) -> Option<(ClusterId, Vec<MemberId>)> {
-    let last = log.restored()?;
-    let first_entries = log.entries.iter().take_while(|logged| logged.entry.index <= last);
+    let last_restored_index = log.restored()?;
+    let first_entries =
+        log.entries.iter().take_while(|logged| logged.entry.index <= last_restored_index);
     let members = first_entries.filter_map(|logged| match Decoded::from_entry(&logged.entry) {
         Decoded::ConfChange(change) => Some(MemberId(change.node_id())),
         _ => None,

@@ -17,7 +17,7 @@ use crate::{
 const WRONG_CHECKSUM: &str = "the SHA-256 checksum of the snapshot does not match its database. The snapshot is damaged, so no WAL was applied";
 const UNUSABLE_DELTAS: &str = "its deltas cannot be applied";
 
-/// Why a path could not be opened.
+/// Explains why a path could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -141,8 +141,8 @@ impl Error {
         Self::NoMember { path: path.to_owned() }
     }
 
-    /// If the message is a path and a colon with further words, returns these words. They are empty
-    /// if the source has them.
+    /// If the message has the form `PATH: TEXT`, returns the text. It is empty if the source error
+    /// provides it.
     pub(crate) fn message_after_path(&self) -> Option<&str> {
         const EXPLAINED_BY_SOURCE_ERROR: &str = "";
         match self {
@@ -154,8 +154,8 @@ impl Error {
         }
     }
 
-    /// Whether a server changed, replaced or removed a file while it was read. If so, trying again
-    /// may succeed.
+    /// Returns whether a server changed, replaced or removed a file while it was read. If so,
+    /// trying again may succeed.
     pub fn is_due_to_changed_files(&self) -> bool {
         match self {
             Error::Moved { .. } => true,
@@ -171,14 +171,14 @@ impl Error {
     }
 }
 
-/// Why the log was not applied.
+/// Explains why the WAL was not applied.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NotReplayed {
     /// The reason.
     pub error: Arc<replay::Error>,
-    /// Whether the member's files are damaged. Otherwise some are missing, or the requested entry
-    /// is.
+    /// Whether the member's files are damaged. Otherwise the WAL or the requested entry is not
+    /// available.
     pub damage: bool,
 }
 
@@ -191,10 +191,11 @@ impl std::fmt::Display for NotReplayed {
 impl std::error::Error for NotReplayed {}
 
 impl NotReplayed {
+    /// Wraps `error`, and decides whether it shows damage.
     pub(crate) fn new(error: replay::Error) -> Self {
         use replay::BootError;
 
-        let is_wal_or_requested_index_unavailable = matches!(
+        let is_unavailable = matches!(
             error,
             replay::Error::Boot(
                 BootError::NoLog { .. } | BootError::NoEntry { .. } | BootError::DbAhead { .. }
@@ -202,13 +203,13 @@ impl NotReplayed {
         );
         let are_files_corrupt = match &error {
             replay::Error::Bolt(error) => error.is_damage(),
-            _ => !is_wal_or_requested_index_unavailable,
+            _ => !is_unavailable,
         };
         Self { error: Arc::new(error), damage: are_files_corrupt }
     }
 
-    /// The reason why log and db do not fit together, or `None` if an entry or a record stopped the
-    /// replay.
+    /// Returns the reason why the WAL and the db do not fit together, or `None` if an entry or a
+    /// record stopped the replay.
     pub fn boot(&self) -> Option<&replay::BootError> {
         match &*self.error {
             replay::Error::Boot(error) => Some(error),
@@ -217,8 +218,8 @@ impl NotReplayed {
     }
 }
 
-/// The log is damaged before its end. Unless the damage is bridged, the entries after it are
-/// missing from the state.
+/// Reports that the WAL is damaged before its end. The entries after the damage are missing from
+/// the state, unless the replay could continue past it.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the WAL is damaged at {}: {}; {}", .0.at, .0.damage, describe_lost_entries(.0))]
 pub struct Lacking(pub replay::Broken);
@@ -233,30 +234,28 @@ impl Lacking {
             bridged: was_replayed_past_damage,
             ..
         } = &self.0;
-        let how_etcd_servers_react = damage.servers();
-        let mut finding = Finding::damage(
-            Code::WalDamaged,
-            Place::File,
-            format!("{self}; {how_etcd_servers_react}"),
-        );
+        let server_reaction = damage.servers();
+        let mut finding =
+            Finding::damage(Code::WalDamaged, Place::File, format!("{self}; {server_reaction}"));
 
-        let does_message_report_lost_entries = !was_replayed_past_damage;
-        if does_message_report_lost_entries {
-            let message_if_recovered_elsewhere = format!(
-                "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {how_etcd_servers_react}"
+        let reports_lost_entries = !was_replayed_past_damage;
+        if reports_lost_entries {
+            let message_without_loss = format!(
+                "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {server_reaction}"
             );
-            finding.message_if_loss_is_ruled_out = Some(message_if_recovered_elsewhere.into());
+            finding.message_if_loss_is_ruled_out = Some(message_without_loss.into());
         }
         finding
     }
 }
 
+/// Says which entries are intact, and which ones the damage has cost.
 fn describe_lost_entries(wal_damage: &replay::Broken) -> String {
     let replay::Broken {
         good_to: last_intact,
         bridged: was_replayed_past_damage,
         missing: destroyed_entry_count,
-        behind: unreachable_entries_after_damage,
+        behind: entries_after_damage,
         ..
     } = *wal_damage;
 
@@ -271,7 +270,7 @@ fn describe_lost_entries(wal_damage: &replay::Broken) -> String {
         );
     }
 
-    match unreachable_entries_after_damage {
+    match entries_after_damage {
         Some((first, last)) if first == last => {
             format!("entries up to {last_intact} are good, but entry {first} is lost")
         }

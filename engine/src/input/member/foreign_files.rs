@@ -20,7 +20,9 @@ impl Opened {
     }
 }
 
-pub(super) fn find_leftovers_of_other_raft_log(
+/// Lists the segments and snapfiles that were left by another raft log than the one with which the
+/// WAL begins.
+pub(super) fn find_foreign_files(
     member_files: &MemberFiles,
     raft_files: &RaftFiles,
     raft_snapshots: &[ReadSnapfile],
@@ -30,18 +32,17 @@ pub(super) fn find_leftovers_of_other_raft_log(
 
     // If the segments connect without damage, they have the same history.
     let is_wal_damaged = matches!(wal.end, LogEnd::Damaged(..));
-    let start_of_other_wal =
-        if is_wal_damaged { first_segment_of_other_wal(raft_files) } else { None };
-    if let Some(start_of_other_wal) = start_of_other_wal {
-        let segments = member_files.segments.iter().filter(|(name, _)| *name >= start_of_other_wal);
+    let first_foreign = if is_wal_damaged { first_foreign_segment(raft_files) } else { None };
+    if let Some(first_foreign) = first_foreign {
+        let segments = member_files.segments.iter().filter(|(name, _)| *name >= first_foreign);
         leftover_paths.extend(segments.map(|(_, path)| path.clone()));
     }
 
     let has_records_after_gap = wal.behind.as_ref().is_some();
-    let does_other_wal_explain_damage = start_of_other_wal.is_some();
+    let is_damage_explained = first_foreign.is_some();
     let may_wal_have_lost_entries =
-        (is_wal_damaged || has_records_after_gap) && !does_other_wal_explain_damage;
-    leftover_paths.extend(raft_snapshots_of_other_raft_log(
+        (is_wal_damaged || has_records_after_gap) && !is_damage_explained;
+    leftover_paths.extend(find_foreign_snapfiles(
         member_files,
         raft_snapshots,
         wal,
@@ -50,8 +51,10 @@ pub(super) fn find_leftovers_of_other_raft_log(
     leftover_paths
 }
 
-/// A gap may have contained the entry of a raft snapshot, or its replacement by a later term.
-fn raft_snapshots_of_other_raft_log(
+/// Lists the snapfiles whose entry has another term in the WAL, or lies beyond its end. If the WAL
+/// may have lost entries, it proves less: the gap may have contained that entry, or its replacement
+/// by a later term.
+fn find_foreign_snapfiles(
     member_files: &MemberFiles,
     raft_snapshots: &[ReadSnapfile],
     wal: &Log<'_>,
@@ -66,9 +69,8 @@ fn raft_snapshots_of_other_raft_log(
         let wal_entry = wal.entries.iter().rfind(|logged| logged.entry.index == name.index);
         let has_conflicting_term = match wal_entry {
             Some(logged) => {
-                let may_be_overwritten_by_lost_entry =
-                    may_wal_have_lost_entries && logged.entry.term < name.term;
-                logged.entry.term != name.term && !may_be_overwritten_by_lost_entry
+                let may_be_overwritten = may_wal_have_lost_entries && logged.entry.term < name.term;
+                logged.entry.term != name.term && !may_be_overwritten
             }
             None => false,
         };
@@ -90,11 +92,11 @@ fn raft_snapshots_of_other_raft_log(
     leftover_paths
 }
 
-/// The first segment of another WAL: either it has a different owner, or a restore created the WAL
-/// and this segment does not continue it.
-fn first_segment_of_other_wal(raft_files: &RaftFiles) -> Option<SegmentName> {
+/// Finds the first segment of another WAL: either it has a different owner, or a restore created
+/// the WAL and this segment does not continue it.
+fn first_foreign_segment(raft_files: &RaftFiles) -> Option<SegmentName> {
     // A restore can give the member its old ids again, so then only the CRCs tell the WALs apart.
-    let may_restore_have_reused_owner_ids = raft_files.as_log().restored().is_some();
+    let may_have_reused_ids = raft_files.as_log().restored().is_some();
 
     let mut first_owner = None;
     let segment_boundaries = raft_files.joints();
@@ -102,7 +104,7 @@ fn first_segment_of_other_wal(raft_files: &RaftFiles) -> Option<SegmentName> {
         let has_other_owner = first_owner.is_some() && owner.is_some() && owner != first_owner;
         let breaks_crc_chain =
             previous_crc.is_some() && initial_crc.is_some() && previous_crc != initial_crc;
-        if has_other_owner || (may_restore_have_reused_owner_ids && breaks_crc_chain) {
+        if has_other_owner || (may_have_reused_ids && breaks_crc_chain) {
             return Some(segment);
         }
         first_owner = first_owner.or(owner);

@@ -12,6 +12,7 @@ use crate::{
     keyspace::snapshot::Depth,
 };
 
+/// A cache of opened inputs, which the jobs with the same options share.
 #[derive(Debug, Default)]
 pub(crate) struct KeptInputs {
     inputs: Mutex<Vec<KeptInput>>,
@@ -24,7 +25,7 @@ struct KeptInput {
     opened: Arc<Opened>,
 }
 
-/// A path, with the options that jobs vary.
+/// Identifies a cached input by its path and by the options that jobs vary.
 #[derive(Debug, PartialEq, Eq)]
 struct InputKey {
     path: PathBuf,
@@ -51,11 +52,13 @@ impl InputKey {
 }
 
 impl KeptInputs {
-    /// The pool may run another question while an input opens, so the lock must be free by then.
+    /// Locks the list. Release it before opening an input, because the thread pool may run another
+    /// query on this thread in the meantime.
     fn lock(&self) -> MutexGuard<'_, Vec<KeptInput>> {
         self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the cached input for `key`, if it was checked completely or to `needed_depth`.
     fn find(&self, key: &InputKey, needed_depth: Depth) -> Option<Arc<Opened>> {
         let is_match = |input: &&KeptInput| {
             input.key == *key && [Depth::All, needed_depth].contains(&input.checked_depth)
@@ -64,8 +67,8 @@ impl KeptInputs {
     }
 }
 
-/// Like [`open()`]. If `options` keep inputs open, an unchanged one that suits the job serves
-/// again.
+/// Like [`open()`], but reuses a cached input if `options` keep inputs open, its files are
+/// unchanged, and it has what the job needs.
 pub(crate) fn open_cached(
     path: &Path,
     options: &Options,
@@ -74,7 +77,7 @@ pub(crate) fn open_cached(
     get_cached_or_open_with(path, options, &|options| open(path, options, progress))
 }
 
-/// Like [`open_cached`], for an input that `open` gives.
+/// Like [`open_cached`], but calls `open` to open an input that is not cached.
 pub(crate) fn get_cached_or_open_with<E>(
     path: &Path,
     options: &Options,
@@ -84,14 +87,14 @@ pub(crate) fn get_cached_or_open_with<E>(
         return open(options).map(Arc::new);
     };
     let key = InputKey::new(path, options);
-    let parts_to_scan = options.job.needed_content.parts_to_scan_instead_of_unpacking();
+    let parts_to_scan = options.job.needed_content.parts_to_scan();
 
     let mut widened_options = None;
     if let Some(kept) = kept_inputs.find(&key, options.depth) {
         if has_needed_content(&kept, parts_to_scan) && is_up_to_date(&kept) {
             return Ok(kept);
         }
-        // A new scan must still serve the earlier questions.
+        // A new scan must still serve the earlier jobs.
         if let Some(needed) = parts_to_scan
             && let Some(kept_snapshot) = kept.still_compressed_db()
         {
@@ -104,19 +107,22 @@ pub(crate) fn get_cached_or_open_with<E>(
     let opened = Arc::new(open(widened_options.as_ref().unwrap_or(options))?);
 
     // After a shortage, the state may lack a file, and the next job would not know why.
-    let may_have_skipped_files_for_lack_of_memory = MemoryWatch::current().shortage().is_some();
-    if !may_have_skipped_files_for_lack_of_memory {
+    let ran_out_of_memory = MemoryWatch::current().shortage().is_some();
+    if !ran_out_of_memory {
         let input = KeptInput { key, checked_depth: options.depth, opened: Arc::clone(&opened) };
         kept_inputs.lock().push(input);
     }
     Ok(opened)
 }
 
+/// Whether `opened` can serve a job that needs `parts_to_scan`, where `None` stands for the whole
+/// unpacked db.
 fn has_needed_content(opened: &Opened, parts_to_scan: Option<StreamingScanNeeds>) -> bool {
     let Some(partly_read_snapshot) = opened.still_compressed_db() else { return true };
     parts_to_scan.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
 }
 
+/// Whether opening the path again is known to give the same data.
 fn is_up_to_date(opened: &Opened) -> bool {
     // A directory of deltas or WAL chunks grows without a change to any file.
     let is_directory_that_may_grow =

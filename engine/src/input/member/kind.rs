@@ -1,4 +1,4 @@
-//! Decides what an input is. No caller guesses that from a path.
+//! Decides what an input is, so that no caller has to guess that from a path.
 
 use std::{path::Path, sync::Arc};
 
@@ -19,7 +19,9 @@ pub(crate) enum InputKind {
     /// One file, one object, or standard input. While it is unpacked, a tar or zip archive has the
     /// kind of its content.
     File,
+    /// A data dir or a member dir.
     Member(Located),
+    /// A member in a tar or zip file.
     PackedMember(Arc<PackedMember>),
     /// A chain of etcd-backup-restore, named by one of its files.
     SnapshotWithDeltas(Arc<DeltaChain>),
@@ -30,6 +32,8 @@ pub(crate) enum InputKind {
 }
 
 impl InputKind {
+    /// Determines what `path` is. For a URL, this asks the store whether it names an object.
+    ///
     /// # Errors
     /// If the path has none of these kinds.
     pub fn of(path: &Path, options: &Options) -> Result<Self, Error> {
@@ -51,7 +55,8 @@ impl InputKind {
         }
     }
 
-    /// Takes a URL for an object, which spares a request if it is one.
+    /// Like [`InputKind::of`], but assumes that a URL names an object, which saves a request if it
+    /// does.
     pub(super) fn detect_without_probing_url(
         path: &Path,
         options: &Options,
@@ -67,13 +72,12 @@ impl InputKind {
         if let Some(member) = unpacking.cached_packed_member(path) {
             return Ok(Self::PackedMember(member));
         }
-        let is_multi_file_backup_in_tar_or_zip =
-            unpacking.multi_file_backup_unpacked_from(path).is_some();
-        if is_multi_file_backup_in_tar_or_zip {
+        let is_packed_backup = unpacking.multi_file_backup_unpacked_from(path).is_some();
+        if is_packed_backup {
             return Self::detect_packed_multi_file_backup(path, unpacking);
         }
-        let enclosing_tar_or_zip_dir = unpacking.unpacked_tree_containing(path);
-        if let Some(located) = enclosing_tar_or_zip_dir.and_then(|dir| dir.locate(path))
+        let enclosing_tree = unpacking.unpacked_tree_containing(path);
+        if let Some(located) = enclosing_tree.and_then(|dir| dir.locate(path))
             && !path.is_file()
         {
             return Ok(Self::member_or_file(located));
@@ -103,6 +107,7 @@ impl InputKind {
         if located.member.is_some() { Self::Member(located) } else { Self::File }
     }
 
+    /// Recognises a continuous archive or a directory of etcd-backup-restore.
     pub(super) fn detect_multi_file_backup(dir: &Path, unpacking: &Unpacking) -> Option<Self> {
         if is_continuous(dir, unpacking) {
             return Some(Self::ContinuousArchive);
@@ -110,8 +115,9 @@ impl InputKind {
         GardenerBackupDir::scan(dir, unpacking).map(Self::DirOfSnapshotsAndDeltas)
     }
 
-    /// The kind of the backup that was unpacked from `path`. It was unpacked because it has the
-    /// files of a continuous archive or of a delta chain, so only the full snapshot can be missing.
+    /// Determines the kind of the backup that was unpacked from `path`. It was unpacked because it
+    /// has the files of a continuous archive or of a delta chain, so only the full snapshot can be
+    /// missing.
     pub(super) fn detect_packed_multi_file_backup(
         path: &Path,
         unpacking: &Unpacking,
@@ -127,7 +133,8 @@ fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
     is_url(path) && matches!(unpacking.file_metadata(path), Ok(None))
 }
 
-/// Among several inputs, the options about a WAL apply to the greatest.
+/// Ranks an input by how likely it is to have a WAL. Among several inputs, the options about a WAL
+/// apply to those with the highest rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LikelihoodOfHavingWal {
     File,

@@ -1,4 +1,4 @@
-//! The marks that etcdsnap leaves in data that is not a faithful copy: salvaged or redacted.
+//! Reads the marks that etcdsnap leaves in salvaged or redacted data, which is not a faithful copy.
 
 use super::{DbOnDisk, Opened};
 use crate::{
@@ -25,7 +25,8 @@ impl Opened {
         })
     }
 
-    /// Whether this is salvaged data with gaps in a new raft log, to which nothing was written.
+    /// Whether this is incomplete salvaged data that was restored with a new raft log, and to which
+    /// nothing was written since.
     pub(crate) fn is_restored_salvage(&self) -> bool {
         let Ok(db) = self.database() else { return false };
         let store = Store::new(db);

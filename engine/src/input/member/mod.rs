@@ -1,4 +1,8 @@
-//! Opens a path as a server would: reads the db and applies the log.
+//! Opens a path as a server would: reads the db and applies the WAL.
+//!
+//! The *state* is the data that results from that, and the *log* is the raft log in a WAL. The
+//! *base* is the db to which entries are applied: the member's own, one that a leader sent, an
+//! empty one, or a snapshot in a continuous archive.
 //!
 //! `kind` decides what a path is. `data_dir`, `single_file`, `delta_chain` and `archived` each open
 //! one kind, and `apply_wal` replays a WAL for them. `unapplied` names the parts of a path that the
@@ -94,7 +98,7 @@ pub(crate) use unused_files::db_lacks_writes_of_wal;
 pub use unused_files::{Stray, StrayKind};
 pub use wal_state::WalFacts;
 
-// What options and reports are made of.
+// The options and the reports use these items of other modules.
 pub use crate::{
     formats::wal::LogEnd,
     input::continuous::is_continuous,

@@ -25,30 +25,33 @@ use crate::{
 /// A first start creates the db and the WAL within this time.
 const MAX_FIRST_START_DURATION: Duration = Duration::from_secs(2);
 /// etcd renames the directory of a new WAL within this time after it has created the first segment.
-const MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP: Duration = Duration::from_secs(5);
+const MAX_WAL_RENAME_DELAY: Duration = Duration::from_secs(5);
 
-/// Whether etcd began `wal` beside `db`, which already had data.
+/// Whether etcd began `wal` beside `db`, which already had data. The first entries, the file times
+/// and the records of the db must all agree on that.
 pub(crate) fn was_wal_recreated_for_existing_db(
     files: &MemberFiles,
     wal: &Log<'_>,
     db: &Db<'_>,
 ) -> bool {
-    let may_db_have_been_swapped_in_later = || {
-        // Swapping the data dir would keep such a WAL.
+    let may_be_swapped_db = || {
+        // A WAL outside the member dir stays in place if the data dir is swapped for another.
         let is_wal_outside_member_dir = parent(&files.wal_dir) != files.member;
-        is_wal_outside_member_dir && !has_db_been_in_use_since_first_wal_write(wal, db)
+        is_wal_outside_member_dir && !was_db_used_with_wal(wal, db)
     };
 
     begins_with_single_member_bootstrap(wal)
-        && do_file_times_show_wal_was_recreated(files) == Some(true)
+        && file_times_show_recreation(files) == Some(true)
         && has_record_predating_wal(db, wal)
-        && !may_db_have_been_swapped_in_later()
+        && !may_be_swapped_db()
 }
 
+/// Whether `db` has been in use since the first write in `wal`.
+///
 /// No file time shows that another data dir was put beside a separate WAL dir. But etcd must
 /// restart for that, which begins a new term, and the other db then lacks the writes of the earlier
 /// terms.
-fn has_db_been_in_use_since_first_wal_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
+fn was_db_used_with_wal(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let mut writes = wal
         .entries
         .iter()
@@ -56,9 +59,8 @@ fn has_db_been_in_use_since_first_wal_write(wal: &Log<'_>, db: &Db<'_>) -> bool 
     let Some(first_write) = writes.next() else { return true };
 
     let term = first_write.entry.term;
-    let has_run_without_restart_since_first_write =
-        wal.entries.last().is_some_and(|last| last.entry.term == term);
-    if has_run_without_restart_since_first_write {
+    let has_not_restarted = wal.entries.last().is_some_and(|last| last.entry.term == term);
+    if has_not_restarted {
         return true;
     }
 
@@ -81,28 +83,27 @@ fn begins_with_single_member_bootstrap(wal: &Log<'_>) -> bool {
 
 /// Whether the db was in its place before the WAL was created, and was used afterwards. Returns
 /// `None` if the file system does not keep the times.
-fn do_file_times_show_wal_was_recreated(files: &MemberFiles) -> Option<bool> {
+fn file_times_show_recreation(files: &MemberFiles) -> Option<bool> {
     let (_, first_segment) = files.segments.first()?;
     let wal_created = created(first_segment)?;
     let snap_dir = parent(&files.db);
 
-    let has_raft_snapshot_older_than_wal = files
+    let has_older_snapfile = files
         .snapfiles
         .iter()
         .any(|(_, path)| created(path).is_some_and(|time| time < wal_created));
-    let may_be_first_start = !has_raft_snapshot_older_than_wal;
-    let normal_delay_from_db_to_wal =
-        if may_be_first_start { MAX_FIRST_START_DURATION } else { Duration::ZERO };
+    // A first start also creates the db shortly before the WAL.
+    let may_be_first_start = !has_older_snapfile;
+    let allowed_delay = if may_be_first_start { MAX_FIRST_START_DURATION } else { Duration::ZERO };
     let db_in_place_since = created(&files.db)?.max(created(snap_dir)?);
-    let is_db_from_earlier_start = db_in_place_since + normal_delay_from_db_to_wal < wal_created;
+    let is_db_from_earlier_start = db_in_place_since + allowed_delay < wal_created;
 
     // A copy of the data dir gets its db first too, but does not write to it afterwards.
-    let has_server_used_db_with_wal = modified(&files.db)? > wal_created;
+    let was_db_written_later = modified(&files.db)? > wal_created;
     // Moving `snap` or `wal` into the member dir changes its time.
     let member_dir_modified = modified(parent(snap_dir))?;
-    let was_snap_or_wal_moved_in_later =
-        member_dir_modified >= wal_created + MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP;
-    Some(is_db_from_earlier_start && has_server_used_db_with_wal && !was_snap_or_wal_moved_in_later)
+    let was_moved_in_later = member_dir_modified >= wal_created + MAX_WAL_RENAME_DELAY;
+    Some(is_db_from_earlier_start && was_db_written_later && !was_moved_in_later)
 }
 
 fn created(path: &Path) -> Option<SystemTime> {

@@ -1,4 +1,4 @@
-//! Tells the files on disk from the data that was built from them.
+//! Distinguishes the files on disk from the data that was built from them.
 //!
 //! [`Opened::bytes`] is the built data: the db with the WAL applied, or a db that the WAL alone has
 //! produced. Checks, verdicts and page maps must describe [`Opened::db_on_disk`] instead.
@@ -48,6 +48,7 @@ impl MetaBeforeReplay {
         Some(Self { meta, sha256 })
     }
 
+    /// Removes the checksum, for a file whose checksum has not been verified.
     pub(super) fn without_unverified_checksum(self) -> Self {
         Self { sha256: None, ..self }
     }
@@ -89,7 +90,8 @@ impl Opened {
         self.meta_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::BaseOfReplay)
     }
 
-    /// The file that this data begins with, for data that continues it.
+    /// Describes the file from which this data began. If nothing was applied, that is the data
+    /// itself.
     pub(super) fn meta_before_replay(&self) -> Option<MetaBeforeReplay> {
         self.meta_before_replay.or_else(|| MetaBeforeReplay::describe(&self.image()))
     }
@@ -99,7 +101,7 @@ impl Opened {
         let wal_replay = self.wal_replay()?;
         let files = self.member_files()?;
 
-        let substitutes_for_own_db = match wal_replay.base {
+        let sources = match wal_replay.base {
             Base::Db => return None,
             Base::Empty => vec![files.wal_dir.clone()],
             Base::Received(_) => {
@@ -107,22 +109,22 @@ impl Opened {
                 vec![opened_db_from_leader, files.wal_dir.clone()]
             }
         };
-        self.describe_rebuild_from(substitutes_for_own_db, self.applied_index_range())
+        self.describe_rebuild_from(sources, self.applied_index_range())
     }
 
-    /// Says that this member's data was rebuilt from other files, or returns `None` if its db file
-    /// is usable.
+    /// Describes a rebuild of this member's data from `sources`, with the WAL entries from the
+    /// first to the last index of `applied_range`. Returns `None` if its db file is usable.
     pub(crate) fn describe_rebuild_from(
         &self,
-        substitutes_for_own_db: Vec<PathBuf>,
-        first_and_last_applied_index: Option<(u64, u64)>,
+        sources: Vec<PathBuf>,
+        applied_range: Option<(u64, u64)>,
     ) -> Option<Rebuilt> {
         let db_state = self.db_state().filter(|state| *state != DbState::Sound)?;
         Some(Rebuilt {
             db: self.member_files()?.db.clone(),
             db_state,
-            from: substitutes_for_own_db,
-            entries: first_and_last_applied_index,
+            from: sources,
+            entries: applied_range,
         })
     }
 
@@ -135,7 +137,7 @@ impl Opened {
 }
 
 impl DbState {
-    /// A stable name for scripts.
+    /// Returns a stable name for scripts.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sound => "intact",
@@ -168,16 +170,15 @@ impl fmt::Display for Rebuilt {
 
 impl Serialize for Rebuilt {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { db: unusable_db, db_state, from: rebuilt_from, entries: applied_index_range } =
-            self;
-        let sources = Vec::from_iter(rebuilt_from.iter().map(|path| path.to_string_lossy()));
+        const FIELD_COUNT: usize = 5;
+        let Self { db, db_state, from, entries } = self;
+        let sources = Vec::from_iter(from.iter().map(|path| path.to_string_lossy()));
 
-        let field_count = 5;
-        let mut json = serializer.serialize_struct("Rebuilt", field_count)?;
-        json.serialize_field("db", &unusable_db.to_string_lossy())?;
+        let mut json = serializer.serialize_struct("Rebuilt", FIELD_COUNT)?;
+        json.serialize_field("db", &db.to_string_lossy())?;
         json.serialize_field("dbState", db_state.as_str())?;
         json.serialize_field("from", &sources)?;
-        json.serialize_field("entries", applied_index_range)?;
+        json.serialize_field("entries", entries)?;
         json.serialize_field("message", &self.to_string())?;
         json.end()
     }

@@ -15,7 +15,7 @@ use super::{
     data_dir::{open_member, open_packed_member},
     delta_chain,
     single_file::open_file,
-    unapplied::{find_other_backups, suggest_wal_archives_found_nearby, wal_chunks_after_base},
+    unapplied::{find_other_backups, suggest_nearby_archives, wal_chunks_after_base},
 };
 use crate::{
     base::collections::CollectTree,
@@ -23,7 +23,7 @@ use crate::{
     input::{archive::Unpacking, datadir::Located},
 };
 
-/// Opens `path` and applies its log.
+/// Opens `path` and applies its WAL.
 ///
 /// # Errors
 /// If there are no etcd files, the database belongs to another program, a file cannot be opened, or
@@ -36,21 +36,22 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let unpacking = &options.unpacking;
 
     // The files from a tar or zip file only stay unpacked as long as something holds them.
-    let _guard_keeping_unpacked_files = unpacking.multi_file_backup_unpacked_from(path);
+    let _unpacked_files = unpacking.multi_file_backup_unpacked_from(path);
     let enclosing_packed_dir = unpacking
         .unpack_tree_containing(path, progress)
         .map_err(|error| Error::from_archive_error(path, error))?;
 
-    let kind = InputKind::detect_without_probing_url(path, options)
-        .map_err(suggest_wal_archives_found_nearby)?;
+    let kind =
+        InputKind::detect_without_probing_url(path, options).map_err(suggest_nearby_archives)?;
     let mut opened = open_by_kind(kind, path, options, progress)?;
 
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
-    opened.dir_in_tar_or_zip = packed_member_dir.or(enclosing_packed_dir);
+    opened.packed_tree = packed_member_dir.or(enclosing_packed_dir);
     opened.unpack_settings = unpacking.clone();
     Ok(opened)
 }
 
+/// Passes `path` to the opener for its `kind`.
 pub(super) fn open_by_kind(
     kind: InputKind,
     path: &Path,
@@ -62,17 +63,18 @@ pub(super) fn open_by_kind(
         InputKind::PackedMember(member) => open_packed_member(member, options, progress),
         InputKind::ContinuousArchive => open_continuous_archive(path, options, progress),
         InputKind::DirOfSnapshotsAndDeltas(directory) => {
-            open_dir_of_snapshots_and_deltas(path, &directory, options, progress)
+            open_chain_directory(path, &directory, options, progress)
         }
         InputKind::SnapshotWithDeltas(chain) => {
             let mut opened = delta_chain::open_chain(path, &chain, options, progress)?;
-            warn_of_later_deltas_or_wal_chunks(&mut opened, path, options);
+            warn_of_later_changes(&mut opened, path, options);
             Ok(opened)
         }
-        InputKind::File => open_file_or_else_object_store_prefix(path, options, progress),
+        InputKind::File => open_file_or_prefix(path, options, progress),
     }
 }
 
+/// Opens a point in time of a continuous archive, and warns of other backups in its directory.
 fn open_continuous_archive(
     path: &Path,
     options: &Options,
@@ -81,32 +83,34 @@ fn open_continuous_archive(
     let mut opened = archived::open_point_in_time(path, options, progress)?;
 
     let run_dirs = opened.archiver_runs().iter().map(|run| run.path.clone()).collect_set();
-    warn_of_other_backups_in_directory(&mut opened, &run_dirs, &options.unpacking, progress)?;
+    warn_of_other_backups(&mut opened, &run_dirs, &options.unpacking, progress)?;
     Ok(opened)
 }
 
-fn open_dir_of_snapshots_and_deltas(
+/// Opens a directory of etcd-backup-restore, and warns of other backups in it.
+fn open_chain_directory(
     path: &Path,
     directory: &GardenerBackupDir,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let mut opened =
-        delta_chain::open_chain_with_highest_wanted_revision(path, directory, options, progress)?;
+    let mut opened = delta_chain::open_best_chain(path, directory, options, progress)?;
 
     let chain_files = directory.files().map(|file| file.path.clone()).collect_set();
-    warn_of_other_backups_in_directory(&mut opened, &chain_files, &options.unpacking, progress)?;
+    warn_of_other_backups(&mut opened, &chain_files, &options.unpacking, progress)?;
     Ok(opened)
 }
 
-fn open_file_or_else_object_store_prefix(
+/// Opens `path` as a file. If there is no such object, tries it as a prefix in an object store,
+/// below which a backup of several files may lie.
+fn open_file_or_prefix(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     match open_file(Located::file(path), options, progress) {
         Ok(mut opened) => {
-            warn_of_later_deltas_or_wal_chunks(&mut opened, path, options);
+            warn_of_later_changes(&mut opened, path, options);
             Ok(opened)
         }
         Err(Error::Archive { path: missing_object, source: read_error })
@@ -121,8 +125,10 @@ fn open_file_or_else_object_store_prefix(
     }
 }
 
-fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options: &Options) {
-    // In a backup directory, the later files have their own turn.
+/// Warns of the deltas or archived WAL chunks that continue the file at `path`, unless the caller
+/// has chosen where to stop.
+fn warn_of_later_changes(opened: &mut Opened, path: &Path, options: &Options) {
+    // In a backup directory, the later files are examined separately.
     let has_caller_chosen_last_file =
         options.job.preselected_delta_chain.is_some() || options.to.is_some();
     if has_caller_chosen_last_file {
@@ -133,18 +139,19 @@ fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options:
     opened.warn_of_ignored_data_files(wal_chunks_after_base(path, &options.unpacking));
 }
 
-fn warn_of_other_backups_in_directory(
+/// Warns of the backups in the opened directory that are not among `opened_paths`. If that
+/// directory is in a tar or zip file, also adds the findings from unpacking it.
+fn warn_of_other_backups(
     opened: &mut Opened,
-    paths_of_opened_backup: &BTreeSet<PathBuf>,
+    opened_paths: &BTreeSet<PathBuf>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     let directory = &opened.paths.path;
-    let mut ignored_backups =
-        find_other_backups(directory, paths_of_opened_backup, unpacking, progress)?;
+    let mut ignored_backups = find_other_backups(directory, opened_paths, unpacking, progress)?;
 
-    opened.backup_files_in_tar_or_zip = unpacking.multi_file_backup_unpacked_from(directory);
-    if let Some(packed_backup) = &opened.backup_files_in_tar_or_zip {
+    opened.packed_backup_files = unpacking.multi_file_backup_unpacked_from(directory);
+    if let Some(packed_backup) = &opened.packed_backup_files {
         let at_front = 0..0;
         opened.remarks.splice(at_front, packed_backup.unpack_findings.iter().cloned());
         ignored_backups.extend_from_slice(&packed_backup.unapplied_sources);

@@ -7,9 +7,8 @@ use std::{
 };
 
 use super::{
-    Error, RevisionBounds, WalComparison, db_file::split_into_db_and_checksum,
-    delta_chain::RevisionTime, on_disk::MetaBeforeReplay, origin::StateOrigin,
-    read_cache::ReadCache, wal_state::WalState,
+    Error, RevisionBounds, WalComparison, db_file::split_checksum, delta_chain::RevisionTime,
+    on_disk::MetaBeforeReplay, origin::StateOrigin, read_cache::ReadCache, wal_state::WalState,
 };
 use crate::{
     base::finding::Finding,
@@ -25,7 +24,7 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
-/// An opened path.
+/// Holds the data of an opened path, and describes the files that it came from.
 #[derive(Debug)]
 pub struct Opened {
     pub(super) paths: Located,
@@ -54,11 +53,11 @@ pub struct Opened {
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.
     pub(crate) ignored_data_files: Vec<UnappliedSource>,
-    /// Keeps the files of a series in a tar or zip archive readable.
-    pub(super) backup_files_in_tar_or_zip: Option<Arc<PackedMultiFileBackup>>,
+    /// Keeps the files of a backup of several files in a tar or zip archive readable.
+    pub(super) packed_backup_files: Option<Arc<PackedMultiFileBackup>>,
     /// The folder in a tar or zip archive that has its files.
-    pub(super) dir_in_tar_or_zip: Option<Arc<PackedTree>>,
-    /// Opens the files around it.
+    pub(super) packed_tree: Option<Arc<PackedTree>>,
+    /// The keys and object stores with which the files around it are opened.
     pub(crate) unpack_settings: Unpacking,
 }
 
@@ -69,7 +68,7 @@ impl AsRef<Opened> for Opened {
 }
 
 impl Opened {
-    /// A file without a log.
+    /// Wraps a db or a snapshot to which nothing was applied.
     pub(crate) fn without_wal(paths: Located, db_bytes: Source) -> Self {
         Self {
             paths,
@@ -86,12 +85,14 @@ impl Opened {
             highest_revision_lost_from_backup: None,
             revision_times_from_file_names: Vec::new(),
             ignored_data_files: Vec::new(),
-            backup_files_in_tar_or_zip: None,
-            dir_in_tar_or_zip: None,
+            packed_backup_files: None,
+            packed_tree: None,
             unpack_settings: Unpacking::default(),
         }
     }
 
+    /// Records the archive that held the file. Its findings replace the remarks, and the files that
+    /// it left out get a warning.
     pub(super) fn unpacked_from(mut self, mut unpacked: Unpacked) -> Self {
         self.remarks = mem::take(&mut unpacked.unpack_findings);
         self.warn_of_ignored_data_files(mem::take(&mut unpacked.unapplied_sources));
@@ -99,8 +100,8 @@ impl Opened {
         self
     }
 
-    /// The copy `source` of an earlier revision of `original`. `remark` says what it still has of
-    /// later ones.
+    /// Wraps `source`, which is a copy of `original` at an earlier revision. `remark` says what the
+    /// copy still has of later revisions.
     pub(crate) fn from_earlier_revision(
         original: &Arc<Self>,
         source: Source,
@@ -114,7 +115,8 @@ impl Opened {
         }
     }
 
-    /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
+    /// Returns findings that say which entry of an archive was read, what was undone, and which
+    /// deltas were applied or lost.
     pub fn remarks(&self) -> &[Finding] {
         &self.remarks
     }
@@ -143,7 +145,7 @@ impl Opened {
         access: Access,
     ) -> Result<Source, source::Error> {
         let file_in_tar_or_zip =
-            self.dir_in_tar_or_zip.as_ref().and_then(|tree| tree.source(path, access));
+            self.packed_tree.as_ref().and_then(|tree| tree.source(path, access));
         file_in_tar_or_zip.unwrap_or_else(|| Source::open(path, access))
     }
 
@@ -155,12 +157,12 @@ impl Opened {
         }
     }
 
-    /// The files that belong to the path.
+    /// Returns the files that belong to the path.
     pub fn located(&self) -> &Located {
         &self.paths
     }
 
-    /// The type of the path.
+    /// Returns what the path refers to.
     pub fn kind(&self) -> Kind {
         if let Some((member_kind, _)) = self.paths.member {
             return member_kind;
@@ -171,23 +173,24 @@ impl Opened {
         if self.is_snapshot() { Kind::Snapshot } else { Kind::Db }
     }
 
-    /// Whether the path is a snapshot, or an archive that holds one.
+    /// Returns whether the path is a snapshot, or an archive that holds one.
     pub fn is_snapshot(&self) -> bool {
         match self.still_compressed_db() {
             Some(compressed_snapshot) => {
                 let has_snapshot_checksum = compressed_snapshot.has_digest();
-                has_snapshot_checksum && !self.has_wal_changes_on_top_of(compressed_snapshot)
+                has_snapshot_checksum && !self.has_wal_changes_over(compressed_snapshot)
             }
             None => !self.has_member_dir() && self.image().is_snapshot(),
         }
     }
 
-    /// The archive that held the file, and its damage.
+    /// Describes the archive that held the file, if any, and its damage.
     pub fn unpacked(&self) -> Option<&Unpacked> {
         self.unpack_report.as_ref()
     }
 
-    /// The database and its digest. For a member, the database with the log applied.
+    /// Returns the database and its digest. For a member, this is the database with the WAL
+    /// applied.
     pub fn image(&self) -> Image<'_> {
         let bytes = self.bytes();
         if self.has_member_dir() {
@@ -198,16 +201,16 @@ impl Opened {
             return Image::with_values_left_compressed(bytes, snapshot_metadata);
         }
 
-        split_into_db_and_checksum(bytes, self.unpacked())
+        split_checksum(bytes, self.unpacked())
     }
 
-    /// All bytes of the file, including those after the database. If the log was applied, they
-    /// include its changes.
+    /// Returns all bytes of the file, including those after the database. If the WAL was applied,
+    /// they include its changes.
     pub fn bytes(&self) -> &[u8] {
         self.db_bytes.bytes()
     }
 
-    /// The database, whatever happened to the log.
+    /// Returns the database, whether or not the WAL could be applied to it.
     ///
     /// # Errors
     /// If there is no valid meta page.
@@ -215,20 +218,20 @@ impl Opened {
         self.image().db(Limits::default())
     }
 
-    /// Another view of its db, without the entries of a member's WAL. It is empty if there is no
-    /// db.
+    /// Returns another view of the db file, without the changes from the member's WAL. It is empty
+    /// if there is no db.
     pub(crate) fn reopen_db_file(&self, access: Access) -> Result<Source, Error> {
         let replay_of_own_wal = if self.has_member_dir() { self.wal_replay() } else { None };
         let was_rebuilt_from_wal_alone =
             replay_of_own_wal.is_some_and(|replay| replay.base == Base::Empty);
-        let may_replay_have_modified_open_copy = replay_of_own_wal.is_some();
+        let may_be_patched = replay_of_own_wal.is_some();
 
         let db_file = if was_rebuilt_from_wal_alone {
             match self.origin.db_before_rebuild() {
                 Some(untouched_db) => untouched_db.try_clone(),
                 None => Ok(Source::from_bytes(Vec::new())),
             }
-        } else if may_replay_have_modified_open_copy {
+        } else if may_be_patched {
             self.open_member_file(&self.paths.db, access)
         } else {
             self.damaged_db_before_salvage().unwrap_or(&self.db_bytes).try_clone()
@@ -236,7 +239,7 @@ impl Opened {
         db_file.map_err(|source| self.file_changed_error(source))
     }
 
-    /// The size of the file in bytes, including what follows the database.
+    /// Returns the size of the file in bytes, including what follows the database.
     pub fn file_size(&self) -> u64 {
         self.paths.db.metadata().map_or(self.uncompressed_size(), |file| file.len())
     }

@@ -17,7 +17,7 @@ use crate::{
     keyspace::snapshot::Depth,
 };
 
-/// Options for opening a path.
+/// Controls how a path is opened, and which state of it is read.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
@@ -64,7 +64,7 @@ pub struct Options {
 pub(crate) struct JobState {
     /// Whether the job takes care of [`Options::moment`]. Other jobs are refused if it is set.
     pub follows_moment: bool,
-    /// The value of [`Options::moment`] if it needs no further look at the input.
+    /// The value of [`Options::moment`], if the input need not be examined further to reach it.
     pub selected_moment: Option<Moment>,
     /// Whether the path of a member's `snap/db` stands for that member, if its WAL is beside it.
     pub applies_adjacent_wal: bool,
@@ -76,7 +76,7 @@ pub(crate) struct JobState {
     pub searches_wal_history: bool,
     /// What the job needs of a compressed or packed backup.
     pub needed_content: NeededContent,
-    /// The records of a member's db that get another value.
+    /// The records of a member's db whose values are replaced before the WAL is applied.
     pub record_corrections_from_wal: RecordCorrections,
     /// The chain to read instead of the path, which is its full snapshot.
     pub preselected_delta_chain: Option<Arc<DeltaChain>>,
@@ -97,8 +97,8 @@ pub(crate) enum NeededContent {
     /// These parts of an intact compressed snapshot. Any other packed backup is unpacked. The db
     /// file, or the live records, go to this directory.
     ScanOrElseUnpack(StreamingScanNeeds, Option<PathBuf>),
-    /// The same if the index of a compressed snapshot lists one of these keys, and otherwise its
-    /// pages.
+    /// Like `ScanOrElseUnpack` if the index of a compressed snapshot lists one of these keys, and
+    /// otherwise like `UnpackedDbFile`.
     ScanIfAnyKeyIsLive(&'static [&'static [u8]], StreamingScanNeeds, Option<PathBuf>),
 }
 
@@ -111,12 +111,14 @@ impl Default for NeededContent {
 impl NeededContent {
     pub(super) const DB_UNPACKED_IN_TEMP_DIR: Self = Self::UnpackedDbFile(None);
 
+    /// Requests only `wanted_parts` of a compressed snapshot, with no output directory.
     pub(super) fn scan_of(wanted_parts: StreamingScanNeeds) -> Self {
-        let no_output_dir = None;
-        Self::ScanOrElseUnpack(wanted_parts, no_output_dir)
+        Self::ScanOrElseUnpack(wanted_parts, None)
     }
 
-    pub(super) fn parts_to_scan_instead_of_unpacking(&self) -> Option<StreamingScanNeeds> {
+    /// Returns the parts to read from a compressed snapshot instead of unpacking it, or `None` if
+    /// the job may need the unpacked db.
+    pub(super) fn parts_to_scan(&self) -> Option<StreamingScanNeeds> {
         match self {
             Self::UnpackedDbFile(_) | Self::ScanIfAnyKeyIsLive(..) => None,
             Self::Records => {
@@ -126,7 +128,8 @@ impl NeededContent {
         }
     }
 
-    fn forbid_moving_unpacked_file_to_output(&mut self) {
+    /// Keeps the unpacked file from becoming the job's output.
+    fn clear_output_dir(&mut self) {
         if let Self::UnpackedDbFile(output_dir)
         | Self::ScanOrElseUnpack(_, output_dir)
         | Self::ScanIfAnyKeyIsLive(_, _, output_dir) = self
@@ -135,7 +138,7 @@ impl NeededContent {
         }
     }
 
-    pub(super) fn output_dir_if_any(&self) -> Option<&Path> {
+    pub(super) fn output_dir(&self) -> Option<&Path> {
         match self {
             Self::UnpackedDbFile(output_dir)
             | Self::ScanOrElseUnpack(_, output_dir)
@@ -153,7 +156,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Uses everything that the member has.
+    /// Creates options that use everything that the member has.
     pub fn new(access: Access) -> Self {
         Self {
             access,
@@ -172,14 +175,14 @@ impl Options {
         }
     }
 
-    /// The same with a changed [`JobState`].
+    /// Returns a copy whose [`JobState`] is modified by `change`.
     pub(crate) fn with_job(&self, change: impl FnOnce(&mut JobState)) -> Self {
         let mut options = self.clone();
         change(&mut options.job);
         options
     }
 
-    /// The same, but reading jobs leave their input open for the next job with these options.
+    /// Returns a copy with which reading jobs leave their input open for the next job.
     /// Unlike a [`Reader`](crate::Reader), this opens nothing before a job needs it. Do not change
     /// the options about the log afterwards.
     #[must_use]
@@ -187,27 +190,30 @@ impl Options {
         self.with_job(|job| job.open_input_cache = Some(Arc::default()))
     }
 
-    /// The same for a job that must see the damage of an input, and never its salvaged data.
+    /// Returns a copy for a job that must see the damage of an input, and never its salvaged data.
     pub(crate) fn without_salvage(&self) -> Self {
         Self { salvage: false, ..self.clone() }
     }
 
-    /// The same for a job that returns no values, or whose snapshot is checked by another step.
+    /// Returns a copy for a job that returns no values, or whose snapshot is checked by another
+    /// step.
     pub(crate) fn without_hash_check(&self) -> Self {
         Self { skip_hash_check: true, ..self.clone() }
     }
 
-    /// The same for a job that writes. It must not turn a file that stays open into its output.
+    /// Returns a copy for a job that writes. It must not turn a file that stays open into its
+    /// output.
     pub(crate) fn for_job_that_writes_files(&self) -> Self {
         let mut options = self.without_salvage();
         let will_input_be_reused = self.job.open_input_cache.is_some();
         if will_input_be_reused {
-            options.job.needed_content.forbid_moving_unpacked_file_to_output();
+            options.job.needed_content.clear_output_dir();
         }
         options
     }
 
-    /// The same access to files, without the options about a member's log.
+    /// Returns a copy that keeps only the settings for reading a file, and none about a WAL or a
+    /// point in time.
     pub(crate) fn with_only_file_access_options(&self) -> Self {
         Self {
             unpacking: self.unpacking.clone(),
@@ -217,8 +223,8 @@ impl Options {
         }
     }
 
-    /// The same for a job that needs this of an archive. A log is only applied to pages, and
-    /// changes them.
+    /// Returns a copy for a job that needs `requested` of a packed backup. If a WAL is to be
+    /// applied, the db is unpacked anyway, because the replay changes its pages.
     pub(crate) fn with_needed_content(&self, requested: NeededContent) -> Self {
         let will_patch_pages = self.requires_wal();
         let needed_content =
@@ -226,29 +232,30 @@ impl Options {
         self.with_job(|job| job.needed_content = needed_content)
     }
 
-    /// The same for a job that needs only these parts of a compressed snapshot.
+    /// Returns a copy for a job that needs only these parts of a compressed snapshot.
     pub(crate) fn leaving_db_compressed(&self, wanted_parts: StreamingScanNeeds) -> Self {
         self.with_needed_content(NeededContent::scan_of(wanted_parts))
     }
 
-    /// The same for a query that takes care of [`Options::moment`] itself.
+    /// Returns a copy for a query that takes care of [`Options::moment`] itself.
     pub(crate) fn following_moment(&self) -> Self {
         self.with_job(|job| job.follows_moment = true)
     }
 
-    /// The same for a job that reads `revision`, where 0 is the latest.
+    /// Returns a copy for a job that reads `revision`, where 0 is the latest.
     pub(crate) fn at_revision(&self, revision: i64) -> Self {
         let is_explicit_revision = revision > 0;
         let requested = is_explicit_revision.then_some(Moment::Revision(revision));
         Self { moment: self.moment.or(requested), ..self.clone() }
     }
 
+    /// Returns a copy that also searches the WAL for past changes if `searches_past` is set.
     pub(crate) fn searching_wal_history_if(&self, searches_past: bool) -> Self {
         self.with_job(|job| job.searches_wal_history |= searches_past)
     }
 
-    /// The same for a job that lists changes, also those that a compaction has removed from the
-    /// member.
+    /// Returns a copy for a job that lists changes, also those that a compaction has removed from
+    /// the member.
     pub(crate) fn with_changes(&self, changes: WantedChanges) -> Self {
         self.with_job(|job| job.wanted_key_history = Some(changes))
     }
@@ -260,6 +267,7 @@ impl Options {
         })
     }
 
+    /// Returns the WAL directory that the caller has named, unless no WAL is to be read.
     pub(super) fn wal_dir_to_apply(&self) -> Option<&Path> {
         if self.no_wal { None } else { self.wal_dir.as_deref() }
     }
@@ -269,6 +277,8 @@ impl Options {
         self.has_wal_only_option() || self.to.is_some()
     }
 
+    /// Whether an option is set that only makes sense with a WAL. [`Options::to`] does not count,
+    /// because it also applies to deltas.
     pub(super) fn has_wal_only_option(&self) -> bool {
         let has_uncommitted_entry_policy = self.commit != Commit::default();
         self.from_wal || self.wal_dir.is_some() || has_uncommitted_entry_policy

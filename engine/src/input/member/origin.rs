@@ -37,16 +37,19 @@ impl StateOrigin {
         ContinuousArchive { archived: Box::new(archived), db_before_rebuild: None }
     }
 
+    /// Returns the origin of a full snapshot with the `applied` deltas. Without any, that is a
+    /// plain file.
     pub fn from_deltas(applied: Vec<PathBuf>) -> Self {
         if applied.is_empty() { File } else { Deltas(applied) }
     }
 
-    /// The origin after another WAL was applied. That replay has treated the data as a db file, and
-    /// has the origin `origin_of_replay`. Only a continuous archive still describes the result.
+    /// Returns the origin after another WAL was applied. That replay has treated the data as a db
+    /// file, and has the origin `origin_of_replay`. Only a continuous archive still describes the
+    /// result.
     pub fn after_applying_other_wal(self, origin_of_replay: Self) -> Self {
         match self {
-            ContinuousArchive { archived: position_in_archive, .. } => ContinuousArchive {
-                archived: position_in_archive,
+            ContinuousArchive { archived, .. } => ContinuousArchive {
+                archived,
                 db_before_rebuild: origin_of_replay.into_db_before_rebuild(),
             },
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => {
@@ -159,8 +162,8 @@ impl Opened {
         self.original_with_later_revisions().map_or(self, Arc::as_ref)
     }
 
-    /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage)
-    /// allows; otherwise `None`.
+    /// Returns what the data lacks if it was salvaged, as
+    /// [`Options::salvage`](super::Options::salvage) allows, and otherwise `None`.
     pub fn losses(&self) -> Option<&Losses> {
         match &self.origin {
             Salvaged { losses, .. } => Some(losses),

@@ -14,10 +14,12 @@ use crate::{
     input::replay::{self, restored},
 };
 
+/// Detaches a db from its member dir, so that it counts as a single file.
 pub(super) fn as_standalone_db(located: Located) -> Located {
     Located { member: None, ..located }
 }
 
+/// Applies the WAL in `wal_dir` to a db from elsewhere, provided that the WAL continues from it.
 /// `db_file` must not end with a SHA-256 checksum.
 pub(super) fn apply_wal_from_other_dir(
     located: Located,
@@ -32,8 +34,8 @@ pub(super) fn apply_wal_from_other_dir(
         db_file: Some(db_file),
         still_compressed_db: None,
         member_files,
-        may_db_be_unrelated_to_wal: true,
-        does_caller_check_records: false,
+        db_may_be_unrelated: true,
+        caller_checks_records: false,
     };
     apply_wal(input, options, progress)
 }
@@ -41,7 +43,7 @@ pub(super) fn apply_wal_from_other_dir(
 /// If the WAL of a restored cluster could not be applied to `backup`, applies it as after a
 /// restore. Only does so if the WAL shows the revision bump for certain, because the caller takes
 /// the revisions for those of the cluster.
-pub(super) fn simulate_restore_and_retry_if_replay_failed(
+pub(super) fn retry_as_restored(
     backup: Opened,
     options: &Options,
     progress: &dyn Progress,
@@ -60,11 +62,11 @@ pub(super) fn simulate_restore_and_retry_if_replay_failed(
         Ok(Some(proven)) => Ok(Ok(proven)),
         _ => restored::infer_restore(&[db], log, unknown_revision_bump, progress),
     };
+
     let revision_after_restore = match inferred_restore {
         Ok(Ok(restore)) => {
-            let is_bump_known_and_plausible =
-                restore.bump_if_known.is_some() && restore.is_bump_plausible;
-            if !is_bump_known_and_plausible {
+            let is_bump_certain = restore.bump_if_known.is_some() && restore.is_bump_plausible;
+            if !is_bump_certain {
                 return Ok(backup);
             }
             restore.start_revision
@@ -83,7 +85,7 @@ pub(super) fn simulate_restore_and_retry_if_replay_failed(
 }
 
 impl Opened {
-    /// Applies another log to this state. The log must continue from it. Use this for the log of a
+    /// Applies another WAL to this state. The WAL must continue from it. Use this for the WAL of a
     /// member whose own db is lost.
     ///
     /// # Errors
@@ -96,25 +98,25 @@ impl Opened {
     ) -> Result<Self, Error> {
         self.check()?;
 
-        let file_before_replay = self.meta_before_replay();
+        let meta_before_replay = self.meta_before_replay();
         let located = as_standalone_db(self.paths);
         let replayed =
             apply_wal_from_other_dir(located, self.db_bytes, wal_dir, options, progress)?;
 
         Ok(Self {
             origin: self.origin.after_applying_other_wal(replayed.origin),
-            meta_before_replay: file_before_replay,
+            meta_before_replay,
             unpack_report: self.unpack_report,
             remarks: self.remarks,
             ignored_data_files: self.ignored_data_files,
-            backup_files_in_tar_or_zip: self.backup_files_in_tar_or_zip,
-            dir_in_tar_or_zip: self.dir_in_tar_or_zip,
+            packed_backup_files: self.packed_backup_files,
+            packed_tree: self.packed_tree,
             ..replayed
         })
     }
 
-    /// A copy of this state with the WAL in `wal_dir` applied, which must continue from it. The
-    /// caller must check the records of this state, because the WAL may compact it.
+    /// Returns a copy of this state with the WAL in `wal_dir` applied, which must continue from it.
+    /// The caller must check the records of this state, because the WAL may compact it.
     pub(crate) fn copy_with_wal(
         &self,
         wal_dir: &Path,
@@ -126,16 +128,16 @@ impl Opened {
             located: as_standalone_db(self.paths.clone()),
             db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
-            may_db_be_unrelated_to_wal: true,
-            does_caller_check_records: true,
+            db_may_be_unrelated: true,
+            caller_checks_records: true,
         };
 
         let replayed = apply_wal(input, options, progress)?;
         Ok(Self { meta_before_replay: self.meta_before_replay(), ..replayed })
     }
 
-    /// This file as a restore that began at `revision_after_restore` left it, with the WAL in
-    /// `wal_dir` applied. Returns `None` if its pages cannot be changed.
+    /// Changes a copy of this backup as a restore that began at `revision_after_restore` did, and
+    /// applies the WAL in `wal_dir` to it. Returns `None` if its pages cannot be changed.
     pub(crate) fn copy_with_wal_after_restore(
         &self,
         wal_dir: &Path,
@@ -159,14 +161,15 @@ impl Opened {
             db_file: Some(self.patched_copy(&restore_patch)?),
             still_compressed_db: self.still_compressed_db.clone(),
             member_files,
-            may_db_be_unrelated_to_wal: false,
-            does_caller_check_records: false,
+            db_may_be_unrelated: false,
+            caller_checks_records: false,
         };
         let replayed = apply_wal(input, options, progress)?;
         Ok(Some(Self { meta_before_replay: self.meta_before_replay(), ..replayed }))
     }
 
-    /// The state that its WAL gives alone. `options` must be those that it was opened with.
+    /// Builds the state at `last_index` from the WAL alone. `options` must be those that this input
+    /// was opened with.
     pub(crate) fn rebuild_from_wal(
         &self,
         last_index: u64,

@@ -1,4 +1,7 @@
 //! Says how much of each record in a salvaged db is proven.
+//!
+//! A record is *proven* if it follows from the files, and *assumed* if the salvage had to guess
+//! some of it. A *join* fills the gaps of a damaged db with records from the WAL.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,6 +17,7 @@ use crate::keyspace::{
 /// How much of a record the files prove. A later variant is weaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Proof {
+    /// Nothing about it was guessed.
     Proven,
     /// Its version and its create revision were counted without all earlier records of its key.
     VersionAssumed,
@@ -35,13 +39,15 @@ pub(crate) struct Assumptions {
     pub suspect_records: Vec<RangeInclusive<Revision>>,
     /// Later revisions come from a replay that depends on lost records.
     pub last_proven_revision: Option<i64>,
-    /// Whether the last revision of the db may belong to another WAL entry than its consistent index.
+    /// Whether the last revision of the db may belong to another WAL entry than its consistent
+    /// index.
     pub is_consistent_index_assumed: bool,
     /// The revisions that may lack records.
     pub incomplete_revisions: RevisionRanges,
 }
 
 impl Assumptions {
+    /// Returns the weakest proof that any assumption leaves for the record of `key` at `revision`.
     pub fn proof_of(&self, key: &[u8], revision: Revision) -> Proof {
         if self.last_proven_revision.is_some_and(|last| revision.main > last) {
             return Proof::Assumed;
@@ -62,6 +68,7 @@ impl Assumptions {
 }
 
 impl Opened {
+    /// Says how much of `record` is proven. Only a salvaged db has records that are not.
     pub(crate) fn proof_of(&self, record: &Record<'_>) -> Proof {
         let Some(losses) = self.losses() else { return Proof::Proven };
         let revision = record.key.revision;
@@ -76,14 +83,15 @@ impl Opened {
         }
     }
 
-    /// Whether no lost record can have replaced `record` up to `revision`.
+    /// Whether the value of `record` is proven, and no lost record can have replaced it up to
+    /// `revision`.
     pub(crate) fn is_proven_up_to(&self, record: &Record<'_>, revision: i64) -> bool {
         let Some(losses) = self.losses().filter(|losses| !losses.complete) else { return true };
-        let written = record.key.revision.main;
+        let record_revision = record.key.revision.main;
         let mut gaps = losses.assumptions.incomplete_revisions.iter();
 
         self.proof_of(record) <= Proof::VersionAssumed
-            && (written == revision
-                || !gaps.any(|gap| *gap.end() > written && *gap.start() <= revision))
+            && (record_revision == revision
+                || !gaps.any(|gap| *gap.end() > record_revision && *gap.start() <= revision))
     }
 }

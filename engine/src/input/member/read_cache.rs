@@ -1,4 +1,4 @@
-//! What the queries on an open input compute only once.
+//! Caches what the queries on an open input compute only once.
 //!
 //! Compute a value first, and store it afterwards. While a thread waits for parallel work, rayon
 //! may give it another query on the same input, which must not find a lock held.
@@ -13,7 +13,7 @@ use std::{
 
 use crate::{base::finding::Finding, keyspace::mvcc::Versions};
 
-/// Describes the bytes of one state, so it must be reset when they are replaced.
+/// Holds results about the bytes of one state, so it must be reset when they are replaced.
 #[derive(Debug, Default)]
 pub(crate) struct ReadCache {
     has_readable_pages: AtomicBool,
@@ -25,9 +25,10 @@ pub(crate) struct ReadCache {
     /// The first place where the key space lacks records. Set once a job has read the keys.
     pub missing_records: OnceLock<Option<Finding>>,
     pub complete_index: OnceLock<Arc<Versions>>,
-    /// The module `clock` builds on this one, so its type cannot be named here.
+    /// The cached result of the module `clock`. That builds on this module, so its type cannot be
+    /// named here.
     pub clock: OnceLock<Arc<dyn Any + Send + Sync>>,
-    /// The same holds for the module `wal_changes`.
+    /// The cached result of the module `wal_changes`, whose type cannot be named here either.
     pub wal_extent: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -40,7 +41,7 @@ impl ReadCache {
         self.has_readable_pages.store(true, Relaxed);
     }
 
-    /// Returns the number of earlier queries.
+    /// Counts a query about keys, and returns the number of earlier ones.
     pub fn count_key_query(&self) -> usize {
         self.key_queries.fetch_add(1, Relaxed)
     }

@@ -10,7 +10,7 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
-/// A database that a leader sent.
+/// Describes a database that a leader sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReceivedDb {
@@ -25,7 +25,7 @@ pub struct ReceivedDb {
 }
 
 impl ReceivedDb {
-    /// The same as data that no server reads, or `None` if it cannot be read.
+    /// Describes this db as data that no server reads, or returns `None` if it cannot be read.
     pub(crate) fn as_unused_file(&self) -> Option<Stray> {
         let (revision, _key_count) = self.contents?;
         let kind = StrayKind::Db(revision);
@@ -66,6 +66,8 @@ impl Opened {
     }
 }
 
+/// Returns the current revision and the number of live keys of a db, or `None` if it cannot be
+/// read.
 fn read_revision_and_key_count(bytes: &[u8], progress: &dyn Progress) -> Option<(i64, u64)> {
     let db = Image::of_member(bytes).db(Limits::default()).ok()?;
     let keyspace = KeySpace::open(&Store::new(db)).ok()?;

@@ -1,5 +1,5 @@
-//! Which releases of etcd accept the versions, members and requests in a member's files. Damage is
-//! not considered here.
+//! Determines which releases of etcd accept the versions, members and requests in a member's files.
+//! Damage is not considered here.
 
 use super::{DbState, Opened, wal_scan::WalScan};
 use crate::keyspace::schema::{
@@ -8,8 +8,8 @@ use crate::keyspace::schema::{
 };
 
 impl Opened {
-    /// Which of the tested etcd releases accept the member's files. Empty if the db or the WAL is
-    /// damaged or missing.
+    /// Says for each tested etcd release whether it accepts the member's files. The list is empty
+    /// if the db is damaged or missing, or the WAL is damaged.
     pub fn starts(&self) -> Vec<(Server, Result<(), Obstacle>)> {
         if self.db_state() != Some(DbState::Sound) || self.has_damaged_wal() {
             return Vec::new();
@@ -19,10 +19,11 @@ impl Opened {
         Server::ALL.into_iter().map(with_verdict).collect()
     }
 
-    /// Why `server` refuses the member's files, as far as they can be read.
+    /// Returns the reason for which `server` refuses the member's files, as far as they can be
+    /// read.
     pub(crate) fn start_obstacle(&self, server: Server) -> Option<Obstacle> {
         let wal = self.wal_state.as_ref()?;
-        let assumed_meta = meta_to_assume_if_unread(wal.db_check.state);
+        let assumed_meta = fallback_meta(wal.db_check.state);
         let meta = wal.db_check.meta.as_ref().unwrap_or(&assumed_meta);
         if self.has_damaged_wal() {
             // The server may never reach the requests, and the records of its raft snapshots may be
@@ -30,16 +31,16 @@ impl Opened {
             return obstacle_in_db_alone(server, meta);
         }
 
-        let WalScan { potential_startup_blockers, membership_obstacles, .. } =
-            self.cached_wal_scan(wal);
-        let startup_raft_snapshot_index = potential_startup_blockers.startup_snapshot_index(server);
+        let WalScan { startup_requests, membership_obstacles, .. } = self.cached_wal_scan(wal);
+        let snapshot_index = startup_requests.startup_snapshot_index(server);
         let first_segment = wal.member_files.segments.first();
-        let does_wal_begin_after_snapshot =
-            first_segment.is_some_and(|(name, _)| name.index > startup_raft_snapshot_index);
-        if does_wal_begin_after_snapshot {
-            return Some(Obstacle::NoSegment(startup_raft_snapshot_index));
+        let begins_after_snapshot =
+            first_segment.is_some_and(|(name, _)| name.index > snapshot_index);
+        if begins_after_snapshot {
+            return Some(Obstacle::NoSegment(snapshot_index));
         }
-        if let Err(obstacle) = potential_startup_blockers.starts(server, meta) {
+
+        if let Err(obstacle) = startup_requests.starts(server, meta) {
             return Some(obstacle);
         }
 
@@ -51,7 +52,7 @@ impl Opened {
     pub(crate) fn startup_raft_snapshot_index(&self, server: Server) -> u64 {
         const NO_RAFT_SNAPSHOT: u64 = 0;
         self.wal_state.as_ref().map_or(NO_RAFT_SNAPSHOT, |wal| {
-            self.cached_wal_scan(wal).potential_startup_blockers.startup_snapshot_index(server)
+            self.cached_wal_scan(wal).startup_requests.startup_snapshot_index(server)
         })
     }
 
@@ -66,9 +67,10 @@ impl Opened {
     }
 }
 
-/// A server skips the entries that its db contains. A db whose consistent index cannot be read may
-/// contain any entry, so none of them is known to stop the server.
-fn meta_to_assume_if_unread(db_state: DbState) -> MetaRecords {
+/// Returns the `meta` records to assume if those of the db could not be read. A server skips the
+/// entries that its db contains. A db whose consistent index cannot be read may contain any entry,
+/// so none of them is known to stop the server.
+fn fallback_meta(db_state: DbState) -> MetaRecords {
     let consistent_index = match db_state {
         DbState::Missing | DbState::Blank => None,
         DbState::Sound | DbState::Damaged | DbState::Unreadable => Some(u64::MAX),
@@ -76,6 +78,7 @@ fn meta_to_assume_if_unread(db_state: DbState) -> MetaRecords {
     MetaRecords { consistent_index, ..MetaRecords::default() }
 }
 
+/// Returns the reason for which `server` refuses the versions in the db, whatever the WAL contains.
 fn obstacle_in_db_alone(server: Server, meta: &MetaRecords) -> Option<Obstacle> {
     let reads_versions_from_db = server >= Server::V3_6;
     if reads_versions_from_db { server.starts_on_db(meta).err() } else { None }

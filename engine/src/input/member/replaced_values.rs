@@ -10,7 +10,8 @@ use crate::{
 /// Keys in the bucket `key`, each with a new value of the same length.
 pub(crate) type RecordCorrections = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Skips a record that the db lacks, or that has another length.
+/// Overwrites the values of the given records in a copy of `db_file` in memory. Skips a record that
+/// the db lacks, or that has another length.
 pub(super) fn correct_records_before_replay(
     db_file: Source,
     replacements: &RecordCorrections,
@@ -36,6 +37,7 @@ pub(super) fn correct_records_before_replay(
     db_file.overlaid(file_len, &in_place_overwrites).map_err(Error::Apply)
 }
 
+/// Returns where `slice_of_file` begins in `file`, from which it must be borrowed.
 fn offset_in_file(slice_of_file: &[u8], file: &[u8]) -> Option<usize> {
     slice_of_file.as_ptr().addr().checked_sub(file.as_ptr().addr())
 }

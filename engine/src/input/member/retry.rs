@@ -8,8 +8,8 @@ use crate::base::progress::Progress;
 /// How many times to read the files if they keep changing.
 const MAX_ATTEMPTS: usize = 3;
 
-/// Repeats `attempt` while it returns `None`, which means that a file has changed. Its argument
-/// says when to give up on that file.
+/// Repeats `attempt` while it returns `None`, which means that a file has changed. Its argument is
+/// `true` for the last attempt, which must return a result.
 pub(crate) fn retry_while_files_change<T>(mut attempt: impl FnMut(bool) -> Option<T>) -> T {
     let mut attempt_count = 0;
     loop {
@@ -37,7 +37,7 @@ pub fn with<Input: From<Opened> + AsRef<Opened>, T>(
     query_with_retry_if_files_change(|| open(path, options, progress).map(Input::from), query)
 }
 
-/// Like [`with`], for an input that `open` gives.
+/// Like [`with`], but calls `open` to open the input.
 pub(crate) fn query_with_retry_if_files_change<Input: AsRef<Opened>, T>(
     open: impl Fn() -> Result<Input, Error>,
     mut query: impl FnMut(&Input) -> T,

@@ -17,7 +17,8 @@ use crate::{
     input::replay::Report,
 };
 
-/// What an answer from a damaged input lacks. The findings of that answer say the same in words.
+/// Describes what an answer from a damaged input lacks. The findings of that answer say the same in
+/// words.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -47,6 +48,7 @@ pub struct Losses {
     /// Set if the report of the db does not show how much of it is committed.
     #[serde(skip)]
     pub(crate) committed: Option<Committed>,
+    /// What the salvage had to guess.
     #[serde(skip)]
     pub(crate) assumptions: Assumptions,
 }
@@ -93,8 +95,8 @@ impl Opened {
         }
     }
 
-    /// Whether the data was salvaged and may lack records. The absence of a record or a key then
-    /// proves nothing.
+    /// Returns whether the data was salvaged and may lack records. The absence of a record or a key
+    /// then proves nothing.
     pub fn has_holes(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
     }
@@ -104,8 +106,8 @@ impl Opened {
         self.losses().is_some_and(|losses| losses.wal_only)
     }
 
-    /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes
-    /// of the damaged file.
+    /// Returns the bytes to search for deleted records in free pages. A salvaged db has no free
+    /// pages, so for it these are the bytes of the damaged file.
     #[cfg(feature = "kube")]
     pub(crate) fn carvable_bytes(&self) -> &[u8] {
         self.damaged_db_before_salvage().unwrap_or(&self.db_bytes).bytes()

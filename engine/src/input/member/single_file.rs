@@ -5,11 +5,9 @@ use std::path::Path;
 use super::{
     Error, InputKind, NeededContent, Opened, Options,
     data_dir::open_packed_member,
-    db_file::{
-        DbWithoutBuckets, open_db_file, refuse_bbolt_db_of_other_program, verify_and_strip_checksum,
-    },
+    db_file::{DbWithoutBuckets, open_db_file, refuse_other_program, verify_and_strip_checksum},
     open::open_by_kind,
-    other_wal::{apply_wal_from_other_dir, simulate_restore_and_retry_if_replay_failed},
+    other_wal::{apply_wal_from_other_dir, retry_as_restored},
 };
 use crate::{
     base::progress::Progress,
@@ -31,6 +29,7 @@ pub(super) fn open_file(
         None => Opened::without_wal(located.clone(), open_db_file(&located.db, options)?),
     };
 
+    // A tar or zip file may turn out to contain a member, or a backup of several files.
     if let Some(member) = opened.packed_member().cloned() {
         drop(opened);
         return open_packed_member(member, options, progress);
@@ -49,12 +48,7 @@ pub(super) fn open_file(
     // Without some of its pages, a database may look like that of another program.
     let has_all_pages = !opened.lost_data_in_unpacking();
     if has_all_pages {
-        refuse_bbolt_db_of_other_program(
-            &located.db,
-            opened.image(),
-            DbWithoutBuckets::Refuse,
-            options,
-        )?;
+        refuse_other_program(&located.db, opened.image(), DbWithoutBuckets::Refuse, options)?;
     }
 
     match wal_dir {
@@ -63,13 +57,15 @@ pub(super) fn open_file(
     }
 }
 
+/// Verifies the checksum of `backup`, and applies the WAL in `wal_dir` to it. That WAL may also be
+/// the one of a cluster that was restored from the backup.
 fn apply_wal_to_backup(
     backup: Opened,
     wal_dir: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let file_before_replay = backup.meta_before_replay();
+    let meta_before_replay = backup.meta_before_replay();
     let Opened {
         paths: located,
         db_bytes: source,
@@ -81,9 +77,9 @@ fn apply_wal_to_backup(
     let db_file = verify_and_strip_checksum(&located.db, source, unpacked.as_ref())?;
 
     let first_attempt = apply_wal_from_other_dir(located, db_file, wal_dir, options, progress)?;
-    let replayed = simulate_restore_and_retry_if_replay_failed(first_attempt, options, progress)?;
+    let replayed = retry_as_restored(first_attempt, options, progress)?;
     Ok(Opened {
-        meta_before_replay: file_before_replay,
+        meta_before_replay,
         unpack_report: unpacked,
         remarks,
         ignored_data_files: unapplied,
@@ -91,12 +87,14 @@ fn apply_wal_to_backup(
     })
 }
 
+/// Opens a compressed, encrypted, tar or zip file, or returns `None` if there is nothing to unpack.
+/// If the job needs only parts of a compressed snapshot, its values stay compressed.
 fn unpack_if_packed(
     located: &Located,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
-    let output_dir = options.job.needed_content.output_dir_if_any();
+    let output_dir = options.job.needed_content.output_dir();
     let unpacking = &options.unpacking.spooling_stdin_to(&located.db, output_dir, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
@@ -106,7 +104,7 @@ fn unpack_if_packed(
         NeededContent::ScanIfAnyKeyIsLive(keys, parts, _) => {
             lists_any_key(&archive, keys)?.then_some(*parts)
         }
-        needed => needed.parts_to_scan_instead_of_unpacking(),
+        needed => needed.parts_to_scan(),
     };
     if let Some(wanted_parts) = parts_to_scan {
         if wanted_parts.reads_values {
@@ -133,6 +131,7 @@ fn lists_any_key(archive: &Archive, keys: &[&[u8]]) -> Result<bool, archive::Err
     let Some(container) = archive.container()? else { return Ok(false) };
     let mut is_listed = false;
     for key in keys {
+        // Only the first key that is not less than `key` matters, so `false` stops the listing.
         container.keys(key, |next| {
             is_listed |= next.key == *key;
             false

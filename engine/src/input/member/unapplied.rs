@@ -20,6 +20,7 @@ use crate::{
 const MAX_PATHS_IN_MESSAGE: usize = 3;
 
 impl Opened {
+    /// Records `files` as not applied, and adds one warning for each reason among them.
     pub(super) fn warn_of_ignored_data_files(&mut self, files: Vec<UnappliedSource>) {
         self.remarks.extend(one_warning_per_reason(&files));
         self.ignored_data_files.extend(files);
@@ -44,21 +45,22 @@ fn one_warning_per_reason(unapplied_files: &[UnappliedSource]) -> Vec<Finding> {
     warnings
 }
 
-/// The backups and members in `dir` that do not belong to the backup series that was read.
+/// Lists the backups and members in `dir` that do not belong to the opened backup, which consists
+/// of `opened_paths`.
 pub(super) fn find_other_backups(
     dir: &Path,
-    paths_of_opened_backup: &BTreeSet<PathBuf>,
+    opened_paths: &BTreeSet<PathBuf>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<Vec<UnappliedSource>, Error> {
-    if paths_of_opened_backup.contains(dir) {
+    if opened_paths.contains(dir) {
         return Ok(Vec::new());
     }
 
     let is_part_of_multipart_upload =
         |path: &Path| path.parent().and_then(FullOrDeltaSnapshotName::parse_chunk_dir).is_some();
     let may_be_other_backup =
-        |path: &Path| !paths_of_opened_backup.contains(path) && !is_part_of_multipart_upload(path);
+        |path: &Path| !opened_paths.contains(path) && !is_part_of_multipart_upload(path);
     let listing = Inventory::new(unpacking, progress).only(&may_be_other_backup).below(dir);
     progress.go_on()?;
     let entries = match listing {
@@ -87,6 +89,7 @@ fn describe_other_backup(entry: Entry) -> UnappliedSource {
     )
 }
 
+/// Reports a directory that cannot be listed, because it may hide newer data.
 pub(super) fn unlistable_directory(dir: &Path, error: &archive::Error) -> UnappliedSource {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     UnappliedSource::with_unknown_revisions(
@@ -95,8 +98,8 @@ pub(super) fn unlistable_directory(dir: &Path, error: &archive::Error) -> Unappl
     )
 }
 
-/// If the file at `path` is a base of a continuous archive: the directories beside it that have
-/// later entries.
+/// If the file at `path` is a base snapshot of a continuous archive, lists the directories beside
+/// it that have later entries. A directory that cannot be listed counts as one.
 pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<UnappliedSource> {
     let Some(base) = BaseSnapshot::parse(path) else { return Vec::new() };
     let Some(run_dir) = path.parent() else { return Vec::new() };
@@ -126,8 +129,9 @@ pub(crate) fn may_have_deltas_or_wal_chunks(path: &Path) -> bool {
     is_base_of_continuous_archive || FullOrDeltaSnapshotName::parse(path).is_some()
 }
 
-/// Otherwise the error for a directory would recommend a base snapshot, or an older backup.
-pub(super) fn suggest_wal_archives_found_nearby(mut error: Error) -> Error {
+/// Makes the error for a directory without a db name the continuous archives below it. Otherwise it
+/// would recommend a base snapshot, or an older backup.
+pub(super) fn suggest_nearby_archives(mut error: Error) -> Error {
     let Error::Locate(datadir::Error::NoDatabase { nearby, .. }) = &mut error else { return error };
 
     let mut archives =

@@ -14,17 +14,13 @@ impl Opened {
     /// [`Error::Moved`]
     pub fn check(&self) -> Result<(), Error> {
         // Jobs add the revisions to their answers after this check, so it must cover them.
-        self.finish_lazy_reads();
+        let _cached = self.known_revisions();
 
         let wal_unchanged = self.wal_state.as_ref().map_or(Ok(()), check_wal_unchanged);
         let original_db_unchanged = self.origin.db_before_rebuild().map_or(Ok(()), Source::check);
 
         self.check_state()?;
         original_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
-    }
-
-    fn finish_lazy_reads(&self) {
-        let _now_cached = self.known_revisions();
     }
 
     /// Like [`Opened::check`], but only for the file that contains the state. This is enough if the
@@ -34,20 +30,21 @@ impl Opened {
     /// [`Error::Moved`]
     pub fn check_state(&self) -> Result<(), Error> {
         self.db_bytes.check().map_err(|source| self.file_changed_error(source))?;
-        self.check_compressed_snapshot_unchanged()
+        self.check_compressed_snapshot()
     }
 
     /// Like [`Opened::check_state`] once that has passed, but only fails if the bytes of the state
     /// may have changed since.
     pub(crate) fn check_contents_unchanged(&self) -> Result<(), Error> {
         self.db_bytes.check_contents().map_err(|source| self.file_changed_error(source))?;
-        match self.check_compressed_snapshot_unchanged() {
+        match self.check_compressed_snapshot() {
             Err(Error::Moved { source, .. }) if source.leaves_contents_unchanged() => Ok(()),
             result => result,
         }
     }
 
-    fn check_compressed_snapshot_unchanged(&self) -> Result<(), Error> {
+    /// Checks that the compressed snapshot is unchanged, if values are still read from it.
+    fn check_compressed_snapshot(&self) -> Result<(), Error> {
         let still_reads_compressed_file = self.still_compressed_db.is_some();
         if !still_reads_compressed_file {
             return Ok(());
@@ -60,12 +57,13 @@ impl Opened {
         })
     }
 
-    /// The error if the file can no longer be read.
+    /// Returns the error for a file of this input that has changed or cannot be read any more.
     pub(crate) fn file_changed_error(&self, source: source::Error) -> Error {
         Error::Moved { path: self.paths.db.clone(), source }
     }
 }
 
+/// Checks that the opened raft files are unchanged, and that no server has begun a new segment.
 fn check_wal_unchanged(wal: &WalState) -> Result<(), source::Error> {
     wal.raft_files.check()?;
     if wal.member_files.has_new_segment() {

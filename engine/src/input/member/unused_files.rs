@@ -23,7 +23,7 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
-/// A file or directory with data that no server reads.
+/// Describes a file or directory with data that no server reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stray {
@@ -35,7 +35,7 @@ pub struct Stray {
     pub is_needed: bool,
 }
 
-/// The kinds of data that no server reads.
+/// Distinguishes the kinds of data that no server reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StrayKind {
     /// A database with this revision.
@@ -52,6 +52,8 @@ pub enum StrayKind {
 }
 
 impl StrayKind {
+    /// Whether this may have data that a member at `member_revision` lacks. If a revision is
+    /// unknown, it may.
     fn may_have_data_beyond(self, member_revision: Option<i64>) -> bool {
         match self {
             Self::Db(revision) | Self::DataDir(Some(revision)) => {
@@ -64,7 +66,7 @@ impl StrayKind {
 }
 
 impl Opened {
-    /// Lists all that lies in this member's data dir and WAL dir, and is no part of its state.
+    /// Lists everything in this member's data dir and WAL dir that is not part of its state.
     pub(crate) fn list_extra_files_in_data_dir(
         &self,
         progress: &dyn Progress,
@@ -81,7 +83,8 @@ impl Opened {
             .list_files_unused_by_etcd(files, self.root_dir())
     }
 
-    /// Whether `path` is the beginning of a leader's db. The leader sends that again.
+    /// Whether `path` is an incomplete download of a leader's db. It does not matter, because the
+    /// leader sends the db again.
     fn is_unfinished_download(&self, path: &Path) -> bool {
         let is_cut_off = |file: Source| {
             let db = Image::without_trailer(file.bytes()).db(Limits::default());
@@ -94,7 +97,7 @@ impl Opened {
 
     /// The directory that the caller means by the path of this member.
     pub(crate) fn root_dir(&self) -> &Path {
-        match &self.dir_in_tar_or_zip {
+        match &self.packed_tree {
             Some(tree) if self.is_packed_member() => &tree.root,
             _ => &self.paths.path,
         }
@@ -128,8 +131,8 @@ impl Opened {
 
             let kind = match entry.kind {
                 EntryKind::Member => {
-                    let dir_reported_as_whole = path.clone();
-                    skipped_dirs.push(dir_reported_as_whole);
+                    // A nested member is reported as a whole, and not file by file.
+                    skipped_dirs.push(path.clone());
                     Some(StrayKind::DataDir(data_dir_revision(path, options)))
                 }
                 EntryKind::Segment => inspect_unused_segment(path, &member_raft_log, options)?,
@@ -139,17 +142,14 @@ impl Opened {
                 _ => None,
             };
             if let Some(kind) = kind {
-                let may_have_data_member_lacks = kind.may_have_data_beyond(member_revision);
-                unused_files.push(Stray {
-                    path: entry.path,
-                    kind,
-                    is_needed: may_have_data_member_lacks,
-                });
+                let is_needed = kind.may_have_data_beyond(member_revision);
+                unused_files.push(Stray { path: entry.path, kind, is_needed });
             }
         }
         Ok(unused_files)
     }
 
+    /// Collects which raft entries the member has, in its WAL or in its db.
     fn read_member_raft_log(&self) -> MemberRaftLog {
         let entries_not_overwritten =
             self.raft_files().map(|files| files.as_log().effective()).unwrap_or_default();
@@ -167,7 +167,8 @@ impl Opened {
     }
 }
 
-/// Whether `db` would count as damaged if `set_aside_wal` were its own.
+/// Whether `db`, whose consistent index is `db_index`, lacks writes of `set_aside_wal`, so that it
+/// would count as damaged if that WAL were its own.
 pub(crate) fn db_lacks_writes_of_wal(
     db: Db<'_>,
     db_index: u64,
@@ -178,12 +179,9 @@ pub(crate) fn db_lacks_writes_of_wal(
         return Ok(false);
     }
 
-    let is_db_known_to_lack_later_leases = false;
-    let comparison = find_wal_writes_missing_from_db(
-        &Store::new(db),
-        set_aside_wal,
-        (db_index, is_db_known_to_lack_later_leases),
-    )?;
+    let knows_leases = false;
+    let comparison =
+        find_wal_writes_missing_from_db(&Store::new(db), set_aside_wal, (db_index, knows_leases))?;
     Ok(comparison.findings.iter().any(|finding| finding.severity == Severity::Damage))
 }
 
@@ -201,15 +199,18 @@ impl EntryId {
 
 /// The raft entries that a member has.
 struct MemberRaftLog {
-    /// In ascending order.
+    /// The entries in its WAL, in ascending order.
     in_wal: Vec<EntryId>,
-    /// Of its WAL or its db.
+    /// The highest index in its WAL or its db.
     last_index: u64,
     has_wal: bool,
     is_only_voter: bool,
 }
 
 impl MemberRaftLog {
+    /// Whether the member may have lost `entry`, which comes from an unused segment. An entry that
+    /// another term has overwritten only counts for a sole voter, because in a larger cluster a new
+    /// leader may have discarded it.
     fn may_have_lost(&self, entry: EntryId) -> bool {
         let Ok(position) = self.in_wal.binary_search_by_key(&entry.index, |known| known.index)
         else {
@@ -218,11 +219,13 @@ impl MemberRaftLog {
 
         let was_overwritten =
             self.in_wal.get(position).is_some_and(|known| known.term != entry.term);
-        let may_be_discarded_by_new_leader = !self.is_only_voter;
-        was_overwritten && !may_be_discarded_by_new_leader
+        let may_be_discarded_by_leader = !self.is_only_voter;
+        was_overwritten && !may_be_discarded_by_leader
     }
 }
 
+/// Compares the unused segment at `path` with the member's raft log. Returns `None` if the file is
+/// not a plain segment.
 fn inspect_unused_segment(
     path: &Path,
     member_raft_log: &MemberRaftLog,
@@ -242,6 +245,7 @@ fn inspect_unused_segment(
     Ok(kind)
 }
 
+/// Finds the range of entries in an unused segment that the member still needs.
 fn compare_segment_with_member(
     path: &Path,
     bytes: &[u8],
@@ -257,8 +261,8 @@ fn compare_segment_with_member(
 
     let mut needed_indexes =
         min_and_max_index(entries.clone().filter(|entry| member_raft_log.may_have_lost(*entry)));
-    let may_be_only_wal_of_member = !member_raft_log.has_wal;
-    if needed_indexes.is_none() && may_be_only_wal_of_member {
+    let may_be_only_wal = !member_raft_log.has_wal;
+    if needed_indexes.is_none() && may_be_only_wal {
         // A member cannot start without a WAL, even if its db has every entry.
         needed_indexes = min_and_max_index(entries);
     }
@@ -280,7 +284,8 @@ fn data_dir_revision(dir: &Path, options: &Options) -> Option<i64> {
     read_revision(opened.database().ok()?)
 }
 
-/// A large backup that another program has packed is left to the ledger.
+/// Returns the revision of a backup, if that is cheap to find out. A large backup that another
+/// program has packed is left to `recovery::ledger`.
 fn backup_revision(entry: &Entry, options: &Options) -> Option<i64> {
     BackupFacts::from_file(entry, options).revision.or_else(|| {
         let source = options.unpacking.source(&entry.path, options.access).ok()?;

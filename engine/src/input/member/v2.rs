@@ -8,14 +8,14 @@ use crate::{
 };
 
 impl Opened {
-    /// The v2 store at the last entry of the shown state, or `None` if the log was not read.
+    /// Returns the v2 store at the last applied entry, or `None` if the WAL was not read.
     pub fn v2_store(&self) -> Option<Result<V2Store, Error>> {
         let wal = self.wal_state.as_ref()?;
         Some(self.read_v2_store(wal, &wal.raft_files.snapfiles()))
     }
 
-    /// The size of the v2 store. Returns `None` if the log was not read, or is from 3.6 or later,
-    /// because these releases do not start with data in the v2 store.
+    /// Summarises the size of the v2 store. Returns `None` if the log was not read, or is from 3.6
+    /// or later, because these releases do not start with data in the v2 store.
     ///
     /// # Errors
     /// Those of `V2Store::read`.
@@ -29,11 +29,14 @@ impl Opened {
         Some(summary.as_ref().copied())
     }
 
+    /// Whether the data may be from a release before 3.6, which is the first one without a v2
+    /// store.
     pub(super) fn may_have_v2_store(&self) -> bool {
-        let first_release_without_v2 = Line::V3_6;
-        self.wal_replay().is_none_or(|wal_replay| wal_replay.line < first_release_without_v2)
+        self.wal_replay().is_none_or(|wal_replay| wal_replay.line < Line::V3_6)
     }
 
+    /// Builds the v2 store from the raft snapshots and the WAL, by the rules of the etcd release
+    /// that wrote them.
     pub(super) fn read_v2_store(
         &self,
         wal: &WalState,

@@ -7,12 +7,14 @@ use crate::{
     keyspace::schema::servers::{Obstacle, Server},
 };
 
+/// The result of a pass over all WAL entries.
 #[derive(Debug)]
 pub(super) struct WalScan {
-    pub potential_startup_blockers: Requests,
+    /// The requests in the WAL that may keep a release from starting.
+    pub startup_requests: Requests,
     /// The releases that do not start with the members in the db.
     pub membership_obstacles: Vec<(Server, Obstacle)>,
-    /// `None` if there cannot be a v2 store.
+    /// The size of the v2 store, or `None` if there cannot be one.
     pub v2_summary: Option<Result<v2store::Summary, v2store::Error>>,
 }
 
@@ -21,6 +23,8 @@ impl Opened {
         wal.cached_scan.get_or_init(|| self.scan_wal(wal))
     }
 
+    /// Reads all WAL entries to summarise the v2 store, and to find what keeps a release from
+    /// starting.
     fn scan_wal(&self, wal: &WalState) -> WalScan {
         let log = wal.raft_files.as_log();
         let raft_snapshots = wal.raft_files.snapfiles();
@@ -37,7 +41,7 @@ impl Opened {
             _ => Vec::new(),
         };
         WalScan {
-            potential_startup_blockers: Requests::of(log, &raft_snapshots),
+            startup_requests: Requests::of(log, &raft_snapshots),
             membership_obstacles,
             v2_summary,
         }

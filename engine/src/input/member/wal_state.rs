@@ -10,6 +10,7 @@ use crate::{
     input::replay::{Base, RaftFiles, Report},
 };
 
+/// Everything that an [`Opened`] knows about its WAL.
 #[derive(Debug)]
 pub(super) struct WalState {
     pub raft_files: RaftFiles,
@@ -20,6 +21,7 @@ pub(super) struct WalState {
     pub cached_scan: OnceLock<WalScan>,
 }
 
+/// Whether the WAL was applied, and why not.
 #[derive(Debug)]
 pub(super) enum ReplayOutcome {
     Replayed(Box<Report>),
@@ -28,7 +30,7 @@ pub(super) enum ReplayOutcome {
     Failed(NotReplayed),
 }
 
-/// Facts about the log.
+/// Describes a WAL, whether or not it could be applied.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct WalFacts {
@@ -44,7 +46,7 @@ pub struct WalFacts {
     pub segments: usize,
     /// How it ends.
     pub end: Option<LogEnd>,
-    /// Its owner.
+    /// The member and the cluster that own it.
     pub metadata: Option<Metadata>,
     /// Whether it has all entries since the first.
     pub begins_at_first: bool,
@@ -61,15 +63,15 @@ pub struct WalFacts {
 }
 
 impl WalFacts {
-    /// Whether the log can replace a db: it has all entries since the first, and began with an
-    /// empty db.
+    /// Returns whether the WAL can replace a db: it has all entries since the first, and began with
+    /// an empty db.
     pub fn can_rebuild_db(&self) -> bool {
         self.begins_at_first && self.restored.is_none() && !self.was_recreated_for_existing_db
     }
 }
 
 impl Opened {
-    /// The files of the member, if its log was read.
+    /// Returns the files of the member, if its WAL was read.
     pub fn member_files(&self) -> Option<&MemberFiles> {
         self.wal_state.as_ref().map(|wal| &wal.member_files)
     }
@@ -79,7 +81,7 @@ impl Opened {
         self.wal_state.as_ref().map(|wal| &wal.raft_files)
     }
 
-    /// Facts about the log, if it was read.
+    /// Returns the facts about the WAL, if it was read.
     pub fn wal(&self) -> Option<&WalFacts> {
         self.wal_state.as_ref().map(|wal| &wal.facts)
     }
@@ -108,8 +110,8 @@ impl Opened {
         }
     }
 
-    /// Whether the log could replace the db that is shown, if one of its records turns out to be
-    /// damaged. Damage can also be why the log does not seem to continue from the db.
+    /// Returns whether the WAL could replace the db that is shown, if one of its records turns out
+    /// to be damaged. Such damage can also be why the WAL does not seem to continue from the db.
     pub fn is_replaceable(&self) -> bool {
         let can_wal_rebuild_db = self.wal().is_some_and(WalFacts::can_rebuild_db);
         let uses_db = self.wal_replay().is_none_or(|report| report.base == Base::Db);

@@ -37,7 +37,8 @@ pub(crate) struct ReplayStart {
     pub archiver_run: WalArchiverRun,
     pub base_snapshot: BaseSnapshot,
     pub raft_index_before_each_wal_dir: Arc<[u64]>,
-    /// Corrects the times. Only a question about a time needs that.
+    /// The known jumps of the archiver's clock, by which times are corrected. They are only read
+    /// for a query about a time.
     pub archiver_clock_jumps: Arc<ArchiverClockJumps>,
 }
 
@@ -55,7 +56,8 @@ impl ReplayStart {
         }
     }
 
-    /// The time of the base, which need not be that in its name.
+    /// Returns the time at which the base arrived, corrected for jumps of the archiver's clock. It
+    /// need not be the time in its name.
     pub(super) fn snapshot_received_at(&self) -> Time {
         self.archiver_clock_jumps.corrected_upper_bound(
             &self.archiver_run,
@@ -64,7 +66,7 @@ impl ReplayStart {
         )
     }
 
-    /// The bases of `run`, the oldest first.
+    /// Lists the bases of `run`, the oldest first.
     pub fn list_for_run(run: &WalArchiverRun, options: &Options) -> Result<Vec<Self>, Error> {
         let contents = run
             .contents(&options.unpacking)
@@ -82,23 +84,19 @@ impl ReplayStart {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Opened, ArchivePosition), Error> {
-        let (mut db_file, member_and_cluster_id) = self.open_base(options, progress)?;
+        let (mut db_file, identity) = self.open_base(options, progress)?;
         let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
         progress.begin("keys", db.bytes_in_file());
-        let etcd_release_until_first_block = Line::V3_4;
-        let mut state = State::load(&Store::new(db), etcd_release_until_first_block, progress)
+        // The release is a placeholder until the first block of entries names the real one.
+        let mut state = State::load(&Store::new(db), Line::V3_4, progress)
             .map_err(|error| self.replay_error(error))?;
 
         let replayer = EntryReplayer {
             start: self,
             goal,
-            position: self.position_at_base(
-                goal,
-                member_and_cluster_id,
-                state.keys().compact_revision(),
-            ),
+            position: self.position_at_base(goal, identity, state.keys().compact_revision()),
             revision_times: Vec::new(),
-            last_archiver_clock_reading: Time::from_seconds(0),
+            last_clock_reading: Time::from_seconds(0),
         };
         let position = replayer.replay_to_goal(&mut state, options, progress)?;
 
@@ -115,10 +113,11 @@ impl ReplayStart {
         Ok((opened, position))
     }
 
+    /// Returns the position of the base itself, before any entry is applied.
     fn position_at_base(
         &self,
         goal: ReplayGoal,
-        member_and_cluster_id: Option<RaftIdentity>,
+        identity: Option<RaftIdentity>,
         base_compact_revision: i64,
     ) -> ArchivePosition {
         let BaseSnapshot { index, revision, .. } = self.base_snapshot;
@@ -128,11 +127,11 @@ impl ReplayStart {
             index,
             self.archiver_run.started,
         );
-        let earliest_time_snapshot_was_taken = archiver_start_time.min(self.snapshot_received_at());
+        let earliest_snapshot_time = archiver_start_time.min(self.snapshot_received_at());
 
         ArchivePosition {
             requested_point_in_time: goal.point_in_time,
-            identity: member_and_cluster_id,
+            identity,
             index,
             revision,
             highest_revision: revision,
@@ -142,7 +141,7 @@ impl ReplayStart {
             revision_times: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
-            includes_all_commits_before: earliest_time_snapshot_was_taken,
+            includes_all_commits_before: earliest_snapshot_time,
             damage: None,
             backwards_clock_warning: None,
             archiver_runs: Arc::from([self.archiver_run.clone()]),
@@ -150,8 +149,8 @@ impl ReplayStart {
         }
     }
 
-    /// In a downgrade, a member lowers its storage version to the cluster's without a WAL entry.
-    /// The older release needs that.
+    /// Lowers the storage version to the cluster version if it is higher. In a downgrade, a member
+    /// does that without a WAL entry, and the older release needs it.
     fn lower_storage_version_if_downgraded(&self, db_file: Source) -> Result<Source, Error> {
         let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
         let (records, _) = MetaRecords::read(&Store::new(db))?;
@@ -175,6 +174,9 @@ impl ReplayStart {
         patch_in_memory(db_file, &patch)
     }
 
+    /// Opens the base, and checks its pages, its checksum, its revision and its cluster. Returns
+    /// the db without the checksum, and the ids from its manifest. A damaged base is
+    /// [`Error::Unusable`].
     pub fn open_base(
         &self,
         options: &Options,
@@ -203,11 +205,11 @@ impl ReplayStart {
             return Err(damage_error());
         }
 
-        let member_and_cluster_id = identity_in_metadata(&opened);
+        let identity = identity_in_manifest(&opened);
         let has_expected_revision =
             opened.known_current_revision() == Some(self.base_snapshot.revision);
         let has_expected_cluster =
-            member_and_cluster_id.is_none_or(|ids| ids.cluster == self.archiver_run.cluster);
+            identity.is_none_or(|ids| ids.cluster == self.archiver_run.cluster);
         if !has_expected_revision || !has_expected_cluster {
             return Err(damage_error());
         }
@@ -215,9 +217,11 @@ impl ReplayStart {
         let db_file =
             verify_and_strip_checksum(&path, opened.db_bytes, opened.unpack_report.as_ref())
                 .map_err(classify_error)?;
-        Ok((db_file, member_and_cluster_id))
+        Ok((db_file, identity))
     }
 
+    /// Converts an error of the replay into [`Error::Unusable`] for this base, unless the work was
+    /// interrupted.
     pub fn replay_error(&self, error: impl Into<replay::Error>) -> Error {
         match error.into() {
             replay::Error::Interrupted(interrupted)
@@ -233,21 +237,24 @@ impl ReplayStart {
     }
 }
 
-fn identity_in_metadata(snapshot: &Opened) -> Option<RaftIdentity> {
+fn identity_in_manifest(snapshot: &Opened) -> Option<RaftIdentity> {
     let facts = &snapshot.unpacked()?.manifest.as_ref()?.facts;
     Some(RaftIdentity { member: facts.member_id?, cluster: facts.cluster_id? })
 }
 
+/// Applies archived entries to a state, and keeps track of the position and of their times.
 struct EntryReplayer<'s> {
     start: &'s ReplayStart,
     goal: ReplayGoal,
     position: ArchivePosition,
     revision_times: Vec<TimedRevisions>,
-    /// Of the archiver's clock, without corrections.
-    last_archiver_clock_reading: Time,
+    /// The latest time that was read from the archiver's clock, without corrections.
+    last_clock_reading: Time,
 }
 
 impl EntryReplayer<'_> {
+    /// Applies blocks of entries until the goal is reached or the run ends. A damaged or missing
+    /// file ends the replay too, and is recorded in the position.
     fn replay_to_goal(
         mut self,
         state: &mut State<'_>,
@@ -264,8 +271,8 @@ impl EntryReplayer<'_> {
 
         while !self.goal.is_reached(&self.position) {
             progress.go_on()?;
-            let entry_batch = match archived_wal.next_block() {
-                Ok(Some(entry_batch)) => entry_batch,
+            let block = match archived_wal.next_block() {
+                Ok(Some(block)) => block,
                 Ok(None) => break,
                 Err(ArchivedLogError::ReadFailed(path, error)) => {
                     return Err(Error::from_archive_error(&path, error));
@@ -275,32 +282,33 @@ impl EntryReplayer<'_> {
                     break;
                 }
             };
-            if self.apply_block(state, &entry_batch)?.is_break() {
+            if self.apply_block(state, &block)?.is_break() {
                 break;
             }
         }
         Ok(ArchivePosition { revision_times: self.revision_times.into(), ..self.position })
     }
 
+    /// Applies the new entries of `block`. Returns `Break` at the first entry that lies beyond the
+    /// goal, or that may do so because the clock ran backwards.
     fn apply_block(
         &mut self,
         state: &mut State<'_>,
-        entry_batch: &EntryBlock,
+        block: &EntryBlock,
     ) -> Result<ControlFlow<()>, Error> {
         let ReplayStart { archiver_run: run, archiver_clock_jumps: clocks, .. } = self.start;
-        let etcd_release = entry_batch.line;
-        state.use_rules_of_release(etcd_release);
+        state.use_rules_of_release(block.line);
 
         let already_applied_index = self.position.index;
-        for entry in entry_batch.entries().filter(|entry| entry.index > already_applied_index) {
+        for entry in block.entries().filter(|entry| entry.index > already_applied_index) {
             let (earliest, latest) = entry.commit_time_bounds;
             if self.is_uncorrected_backward_jump(latest) {
                 self.warn_of_backwards_clock(entry.index, latest);
-                if self.goal.excludes_writes_of_uncertain_time() {
+                if self.goal.excludes_uncertain_writes() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
-            self.last_archiver_clock_reading = latest;
+            self.last_clock_reading = latest;
 
             let clock_corrected_time = TimeWindow {
                 earliest: clocks.corrected_lower_bound(run, entry.index, earliest),
@@ -315,19 +323,22 @@ impl EntryReplayer<'_> {
             self.apply_entry(state, &entry, clock_corrected_time)?;
         }
 
-        self.record_no_commits_until(entry_batch.earliest_time_of_next_commit);
+        self.record_no_commits_until(block.earliest_time_of_next_commit);
         Ok(ControlFlow::Continue(()))
     }
 
+    /// Records that the next entry was not committed before `clock_reading`.
     fn record_no_commits_until(&mut self, clock_reading: Time) {
         let ReplayStart { archiver_run: run, archiver_clock_jumps: clocks, .. } = self.start;
-        self.last_archiver_clock_reading = self.last_archiver_clock_reading.max(clock_reading);
+        self.last_clock_reading = self.last_clock_reading.max(clock_reading);
         self.position.includes_all_commits_before =
             clocks.corrected_lower_bound(run, self.position.index, clock_reading);
     }
 
+    /// Whether `reading` is clearly earlier than the previous one, and no known jump of the clock
+    /// explains that.
     fn is_uncorrected_backward_jump(&self, reading: Time) -> bool {
-        let backward_jump = self.last_archiver_clock_reading.since(reading);
+        let backward_jump = self.last_clock_reading.since(reading);
         let ReplayStart { archiver_run, archiver_clock_jumps: clock_corrections, .. } = self.start;
         let is_already_corrected =
             || clock_corrections.has_backward_jump_after(archiver_run, self.position.index);
@@ -335,7 +346,7 @@ impl EntryReplayer<'_> {
     }
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {
-        let previous_reading = self.last_archiver_clock_reading;
+        let previous_reading = self.last_clock_reading;
         if self.position.backwards_clock_warning.is_none() {
             self.position.backwards_clock_warning = Some(format!(
                 "the archiver's clock ran backwards from {previous_reading} to {reading} before entry {entry_index}, so later timestamps may be wrong"
@@ -343,6 +354,7 @@ impl EntryReplayer<'_> {
         }
     }
 
+    /// Applies one entry, which was committed within `written`, and advances the position.
     fn apply_entry(
         &mut self,
         state: &mut State<'_>,
@@ -367,6 +379,8 @@ impl EntryReplayer<'_> {
         Ok(())
     }
 
+    /// Records when `revision` was written. Consecutive revisions with the same time share one
+    /// range.
     fn record_revision_time(&mut self, revision: i64, written: TimeWindow) {
         if let Some(previous) = self.revision_times.last_mut()
             && previous.written == written

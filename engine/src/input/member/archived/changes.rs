@@ -1,4 +1,4 @@
-//! What a job that lists changes needs of an archive, and what it learns about their beginning.
+//! Describes which changes a job needs from an archive, and where the merged history begins.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -14,6 +14,7 @@ const MAX_SNAPSHOT_TRANSFER_TIME: Duration = Duration::from_secs(600);
 /// Tells whether a job needs the changes of a key.
 pub(crate) type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
 
+/// Creates a [`KeyFilter`] from the newest state, or returns `None` to keep all keys.
 type KeyFilterFactory = dyn Fn(&Arc<Opened>, &dyn Progress) -> Option<KeyFilter> + Send + Sync;
 
 /// The changes that a job needs. It may get more.
@@ -21,6 +22,7 @@ type KeyFilterFactory = dyn Fn(&Arc<Opened>, &dyn Progress) -> Option<KeyFilter>
 pub(crate) struct WantedChanges {
     /// The first revision.
     pub first_revision: i64,
+    /// The earliest time.
     pub since: Option<Time>,
     /// Chooses the keys by the newest state. Without a filter, all are kept.
     pub key_filter: Option<Arc<KeyFilterFactory>>,
@@ -39,7 +41,7 @@ impl fmt::Debug for WantedChanges {
 }
 
 impl WantedChanges {
-    /// The changes of the keys that `is_wanted` accepts, whatever the state is.
+    /// Requests the changes of the keys that `is_wanted` accepts, whatever the state is.
     pub fn of_keys(is_wanted: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static) -> Self {
         let make_filter = move |_: &Arc<Opened>, _: &dyn Progress| -> Option<KeyFilter> {
             Some(Box::new(is_wanted.clone()))
@@ -47,6 +49,8 @@ impl WantedChanges {
         Self { key_filter: Some(Arc::new(make_filter)), ..Self::default() }
     }
 
+    /// Whether the wanted changes begin after the base of `start`, by their revision or by their
+    /// time.
     pub(super) fn begin_after_base(&self, start: &ReplayStart) -> bool {
         start.base_snapshot.revision < self.first_revision
             || self.since.is_some_and(|since| start.snapshot_received_at() < since)
@@ -68,23 +72,19 @@ pub(crate) struct MergedKeyHistory {
 }
 
 impl ArchivePosition {
-    /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
-    /// base is.
+    /// Returns the revision up to which all changes in the merged history are certainly earlier
+    /// than `time`. Returns `None` if there is no such history, or its first base is not earlier.
     pub fn last_revision_before(&self, time: Time) -> Option<i64> {
-        let MergedKeyHistory {
-            base_revision: oldest_snapshot_revision,
-            base_received_at: oldest_snapshot_received_at,
-            ..
-        } = *self.merged_key_history.as_ref()?;
-        if oldest_snapshot_received_at >= time {
+        let MergedKeyHistory { base_revision, base_received_at, .. } =
+            *self.merged_key_history.as_ref()?;
+        if base_received_at >= time {
             return None;
         }
 
-        let mut last_revision = oldest_snapshot_revision;
-        let mut previous_write_not_before =
-            oldest_snapshot_received_at.minus(MAX_SNAPSHOT_TRANSFER_TIME);
+        let mut last_revision = base_revision;
+        let mut previous_write_not_before = base_received_at.minus(MAX_SNAPSHOT_TRANSFER_TIME);
         for TimedRevisions { revisions, written } in self.revision_times.iter() {
-            // A time that runs backwards shows nothing.
+            // Once the clock has run backwards, the later times prove nothing.
             let has_clock_run_backwards =
                 previous_write_not_before.since(written.latest) > MIN_CLOCK_JUMP;
             let may_be_too_late = written.latest >= time;

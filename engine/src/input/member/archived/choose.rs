@@ -20,6 +20,7 @@ pub(super) struct ReplayedSnapshot {
     pub position: ArchivePosition,
 }
 
+/// Searches the runs of an archive for the base from which `goal` can be reached.
 pub(super) struct BaseSnapshotChooser<'c> {
     pub path: &'c Path,
     pub archiver_runs: &'c [WalArchiverRun],
@@ -30,11 +31,14 @@ pub(super) struct BaseSnapshotChooser<'c> {
 }
 
 impl BaseSnapshotChooser<'_> {
+    /// Replays to the goal from the newest base before it. If that base is damaged, an earlier one
+    /// of the same run is tried, and a warning is added to `remarks`.
     pub fn replay_from_nearest_base(
         &self,
         remarks: &mut Vec<Finding>,
     ) -> Result<ReplayedSnapshot, Error> {
-        let mut first_base_after_goal: Option<ReplayStart> = None;
+        // The bases are visited from the newest, so this ends up as the first one after the goal.
+        let mut next_base: Option<ReplayStart> = None;
 
         for run in self.archiver_runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
             let mut unusable_base_error = None;
@@ -43,23 +47,17 @@ impl BaseSnapshotChooser<'_> {
                 let base_with_corrected_time =
                     BaseSnapshot { time: start.snapshot_received_at(), ..start.base_snapshot };
                 if !self.goal.can_start_from(&base_with_corrected_time) {
-                    first_base_after_goal = Some(start);
+                    next_base = Some(start);
                     continue;
                 }
 
-                let does_earlier_base_replay_to_same_keys =
-                    !was_fetched_after_hashkv_mismatch(&start.base_snapshot);
+                // After a hash mismatch, a replay from an earlier base would give other keys.
+                let can_use_earlier_base = !follows_hash_mismatch(&start.base_snapshot);
                 match self.replay_from(start) {
                     Ok(replayed) => {
-                        return self.use_later_base_if_goal_missed(
-                            replayed,
-                            first_base_after_goal.as_ref(),
-                            remarks,
-                        );
+                        return self.fall_back_if_missed(replayed, next_base.as_ref(), remarks);
                     }
-                    Err(error @ Error::Unusable { .. })
-                        if does_earlier_base_replay_to_same_keys =>
-                    {
+                    Err(error @ Error::Unusable { .. }) if can_use_earlier_base => {
                         let message = format!("{error}; using another base snapshot instead");
                         remarks.push(warning(Code::ArchiveLost, message));
                         unusable_base_error = Some(error);
@@ -69,20 +67,19 @@ impl BaseSnapshotChooser<'_> {
             }
 
             if let Some(error) = unusable_base_error {
-                return self
-                    .find_revision_in_later_base(first_base_after_goal.as_ref())?
-                    .ok_or(error);
+                return self.find_revision_in_later_base(next_base.as_ref())?.ok_or(error);
             }
         }
 
-        let oldest_base = first_base_after_goal.as_ref();
+        let oldest_base = next_base.as_ref();
         self.find_revision_in_later_base(oldest_base)?
             .ok_or_else(|| self.goal_too_early_error(oldest_base))
     }
 
+    /// Whether to search `run`. A revision or a raft index always refers to the newest timeline.
     fn may_contain_goal(&self, run: &WalArchiverRun) -> bool {
-        let is_goal_valid_in_any_timeline = !self.goal.is_revision_or_index();
-        is_goal_valid_in_any_timeline || self.is_in_newest_timeline(run)
+        let fits_any_timeline = !self.goal.is_revision_or_index();
+        fits_any_timeline || self.is_in_newest_timeline(run)
     }
 
     fn is_in_newest_timeline(&self, run: &WalArchiverRun) -> bool {
@@ -96,31 +93,33 @@ impl BaseSnapshotChooser<'_> {
         Ok(ReplayedSnapshot { start, opened, position })
     }
 
-    fn use_later_base_if_goal_missed(
+    /// Returns `replayed`, unless it has missed the wanted revision or index and no WAL can
+    /// continue it. In that case, tries `next_base`, which is the first base after the goal.
+    fn fall_back_if_missed(
         &self,
         replayed: ReplayedSnapshot,
-        first_base_after_goal: Option<&ReplayStart>,
+        next_base: Option<&ReplayStart>,
         remarks: &mut Vec<Finding>,
     ) -> Result<ReplayedSnapshot, Error> {
         let position = &replayed.position;
         let has_missed_goal = self.goal.is_revision_or_index() && !self.goal.is_reached(position);
         let may_continue_with_wal = self.options.wal_dir.is_some();
         if has_missed_goal && !may_continue_with_wal {
-            let fallback = self.find_revision_in_later_base(first_base_after_goal)?;
-            return fallback
-                .ok_or_else(|| self.goal_not_reached_error(position, first_base_after_goal));
+            let fallback = self.find_revision_in_later_base(next_base)?;
+            return fallback.ok_or_else(|| self.goal_not_reached_error(position, next_base));
         }
 
-        remarks.extend(check_replay_against_member(position, first_base_after_goal));
+        remarks.extend(report_later_mismatch(position, next_base));
         Ok(replayed)
     }
 
-    /// A later base still has the wanted revision, unless that was compacted.
+    /// Opens `next_base` if the goal is a revision. A later base still has that revision, unless it
+    /// was compacted.
     fn find_revision_in_later_base(
         &self,
-        first_base_after_goal: Option<&ReplayStart>,
+        next_base: Option<&ReplayStart>,
     ) -> Result<Option<ReplayedSnapshot>, Error> {
-        let Some(start) = first_base_after_goal else { return Ok(None) };
+        let Some(start) = next_base else { return Ok(None) };
         let ReplayGoal { point_in_time: Some(Moment::Revision(wanted_revision)), index: None } =
             self.goal
         else {
@@ -135,6 +134,7 @@ impl BaseSnapshotChooser<'_> {
         Ok(has_revision.then_some(replayed))
     }
 
+    /// Returns the error for a goal that lies before the `oldest` base.
     fn goal_too_early_error(&self, oldest: Option<&ReplayStart>) -> Error {
         let Some(ReplayStart { base_snapshot: base, .. }) = oldest else {
             let why = "the continuous archive has no base snapshot; the archiver saves the first base snapshot shortly after startup";
@@ -150,10 +150,12 @@ impl BaseSnapshotChooser<'_> {
         ))
     }
 
+    /// Returns the error for a replay that ended at `position` because of damage, a gap, or the end
+    /// of the archive.
     fn goal_not_reached_error(
         &self,
         position: &ArchivePosition,
-        first_base_after_goal: Option<&ReplayStart>,
+        next_base: Option<&ReplayStart>,
     ) -> Error {
         let reached = format!("revision {} and entry {}", position.revision, position.index);
         if let Some(damage) = &position.damage {
@@ -161,7 +163,7 @@ impl BaseSnapshotChooser<'_> {
             return Error::Unusable { path: self.path.to_owned(), why };
         }
 
-        self.unavailable_error(match first_base_after_goal {
+        self.unavailable_error(match next_base {
             Some(ReplayStart { base_snapshot: base, .. }) => format!(
                 "the continuous archive has a gap from {reached} to revision {} and entry {}",
                 base.revision, base.index
@@ -172,6 +174,8 @@ impl BaseSnapshotChooser<'_> {
         })
     }
 
+    /// Returns the end of a message that points to the earlier timelines, if they were not
+    /// searched.
     fn earlier_timelines_hint(&self) -> &'static str {
         let has_several_timelines =
             !self.archiver_runs.iter().all(|run| self.is_in_newest_timeline(run));
@@ -187,16 +191,19 @@ impl BaseSnapshotChooser<'_> {
     }
 }
 
-fn was_fetched_after_hashkv_mismatch(snapshot: &BaseSnapshot) -> bool {
+/// Whether the archiver fetched this base because its own keys did not match the member's `HashKV`.
+fn follows_hash_mismatch(snapshot: &BaseSnapshot) -> bool {
     snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
 }
 
-fn check_replay_against_member(
+/// Reports that the replayed entries may have given wrong keys, if the next base was fetched
+/// because of a hash mismatch.
+fn report_later_mismatch(
     position: &ArchivePosition,
-    first_base_after_goal: Option<&ReplayStart>,
+    next_base: Option<&ReplayStart>,
 ) -> Option<Finding> {
-    let next_base = &first_base_after_goal?.base_snapshot;
+    let next_base = &next_base?.base_snapshot;
     let relies_on_replayed_entries = position.applied_entries > 0;
-    let may_differ = relies_on_replayed_entries && was_fetched_after_hashkv_mismatch(next_base);
+    let may_differ = relies_on_replayed_entries && follows_hash_mismatch(next_base);
     may_differ.then(|| mismatch_finding(next_base.time))
 }

@@ -11,9 +11,10 @@ use crate::{
     input::member::{Error, LogEnd, Opened, Options},
 };
 
-/// What becomes of the caller's WAL.
+/// What to do with the WAL that the caller has named.
 pub(super) enum WalDecision<'o> {
     NoWal,
+    /// The archive already reaches the goal.
     NotNeeded,
     /// Nothing shows which of its entries were written by the wanted time.
     CannotSelectByTime(&'o Path),
@@ -21,7 +22,9 @@ pub(super) enum WalDecision<'o> {
 }
 
 impl<'o> WalDecision<'o> {
-    /// Also records in `replayed` whether the wanted time lies in the WAL.
+    /// Decides whether the caller's WAL continues `replayed`. WAL entries have no times, so that
+    /// depends on the kind of `goal`. Also records in `replayed` whether the WAL may go past the
+    /// wanted time.
     pub fn decide(
         replayed: &mut ReplayedSnapshot,
         goal: ReplayGoal,
@@ -33,15 +36,16 @@ impl<'o> WalDecision<'o> {
         if goal.is_reached(position) {
             return Ok(Self::NotNeeded);
         }
-        let can_stop_at_goal_without_timestamps = goal.time().is_none();
-        if can_stop_at_goal_without_timestamps {
+        let needs_no_timestamps = goal.time().is_none();
+        if needs_no_timestamps {
             return Ok(Self::Apply(wal_dir));
         }
 
-        let may_later_timeline_reuse_indexes = archiver_runs
+        // A later timeline may have reused the raft indexes.
+        let has_later_timeline = archiver_runs
             .last()
             .is_some_and(|newest| newest.timeline_number != start.archiver_run.timeline_number);
-        if may_later_timeline_reuse_indexes {
+        if has_later_timeline {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
 
@@ -54,13 +58,15 @@ impl<'o> WalDecision<'o> {
             wal.last_index() > Some(position.index) || may_have_entries_after_damage;
         position.may_member_wal_overshoot_requested_time = may_wal_extend_past_archive;
 
-        // A WAL without later entries adds nothing, but a diverged timeline must show.
-        if goal.excludes_writes_of_uncertain_time() && may_wal_extend_past_archive {
+        // A WAL without later entries adds nothing. It is applied anyway, to reveal a timeline that
+        // has diverged.
+        if goal.excludes_uncertain_writes() && may_wal_extend_past_archive {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
         Ok(Self::Apply(wal_dir))
     }
 
+    /// Applies the WAL to `opened`, or adds a remark that says why it was not applied.
     pub fn execute(
         self,
         mut opened: Opened,
@@ -87,6 +93,8 @@ impl<'o> WalDecision<'o> {
     }
 }
 
+/// Applies the WAL in `wal_dir` to the state of the archive. If the WAL has the entries that the
+/// archive lost, that loss becomes a warning.
 fn continue_with_wal(
     archive_state: Opened,
     wal_dir: &Path,
@@ -105,7 +113,7 @@ fn continue_with_wal(
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
     }
 
-    if highest_lost_revision.is_some() && does_wal_replace_lost_archive_files(&opened, options)? {
+    if highest_lost_revision.is_some() && wal_covers_loss(&opened, options)? {
         downgrade_loss_to_warning(&mut opened);
     } else {
         opened.highest_revision_lost_from_backup = highest_lost_revision;
@@ -113,6 +121,7 @@ fn continue_with_wal(
     Ok(opened)
 }
 
+/// Replaces the findings about lost entries of the archive by a warning that the WAL has them.
 fn downgrade_loss_to_warning(opened: &mut Opened) {
     let reports_loss =
         |remark: &Finding| remark.code == Code::ArchiveLost && remark.severity == Severity::Damage;
@@ -124,8 +133,9 @@ fn downgrade_loss_to_warning(opened: &mut Opened) {
     }
 }
 
-/// Whether the WAL has led as far as the caller wants, or as the names of the WAL chunks go.
-fn does_wal_replace_lost_archive_files(opened: &Opened, options: &Options) -> Result<bool, Error> {
+/// Whether the applied WAL makes up for the lost files of the archive. It must reach the requested
+/// revision or index, or else the last index that the names of the WAL chunks show.
+fn wal_covers_loss(opened: &Opened, options: &Options) -> Result<bool, Error> {
     let Some(wal_replay) = opened.wal_replay() else { return Ok(false) };
     let Some(newest_run) = opened.archiver_runs().last() else { return Ok(false) };
 

@@ -13,11 +13,13 @@ use crate::{
     keyspace::schema::Store,
 };
 
-/// Each comparison costs a replay.
+/// The number of comparisons is limited, because each one costs a replay.
 const MAX_COMPARED_TIMELINES: usize = 3;
 
 struct TimelineComparison {
+    /// A phrase that follows "Timeline N".
     description: String,
+    /// Whether the selected state is known to have all its keys.
     is_included_in_selected: bool,
 }
 
@@ -27,6 +29,8 @@ impl TimelineComparison {
     }
 }
 
+/// Returns a finding for each timeline before the selected one, the newest first. It is a note if
+/// the selected state has all keys of that timeline, and otherwise a warning.
 pub(super) fn describe_earlier_timelines(
     selected: &ReplayedSnapshot,
     archiver_runs: &[WalArchiverRun],
@@ -45,11 +49,11 @@ pub(super) fn describe_earlier_timelines(
             continue;
         }
 
-        let last_snapshot_of_timeline = timeline_runs
+        let last_base = timeline_runs
             .iter()
             .rev()
             .find_map(|run| ReplayStart::list_for_run(run, options).ok()?.pop());
-        let comparison = match &last_snapshot_of_timeline {
+        let comparison = match &last_base {
             Some(start) if findings.len() < MAX_COMPARED_TIMELINES => {
                 compare_end_of_timeline(start, &selected.opened, options, progress).unwrap_or_else(
                     |error| {
@@ -65,8 +69,7 @@ pub(super) fn describe_earlier_timelines(
         };
         progress.go_on()?;
 
-        let run_to_read =
-            last_snapshot_of_timeline.as_ref().map_or(last_run, |start| &start.archiver_run);
+        let run_to_read = last_base.as_ref().map_or(last_run, |start| &start.archiver_run);
         let message = format!(
             "this data is from timeline {selected_timeline}. Timeline {} {}. To read that timeline, {}",
             timeline,
@@ -82,6 +85,7 @@ pub(super) fn describe_earlier_timelines(
     Ok(findings)
 }
 
+/// Returns a phrase that tells the user how to open `run`.
 fn how_to_select_run(run: &WalArchiverRun, options: &Options) -> String {
     let is_in_tar_or_zip = run
         .path
@@ -94,16 +98,18 @@ fn how_to_select_run(run: &WalArchiverRun, options: &Options) -> String {
     }
 }
 
+/// Replays an earlier timeline from its `last_base` to its end, and compares its keys with those of
+/// `selected`.
 fn compare_end_of_timeline(
-    last_snapshot_of_timeline: &ReplayStart,
+    last_base: &ReplayStart,
     selected: &Opened,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<TimelineComparison, Error> {
     let (final_state, position) =
-        last_snapshot_of_timeline.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress)?;
+        last_base.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress)?;
     let keys = count_missing_keys(&final_state, selected, progress)
-        .map_err(|error| last_snapshot_of_timeline.replay_error(error))?;
+        .map_err(|error| last_base.replay_error(error))?;
     final_state.check()?;
 
     let is_damaged = position.damage.is_some();

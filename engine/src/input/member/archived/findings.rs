@@ -12,6 +12,8 @@ use crate::{
 /// A state that may be further from the requested time gets a warning.
 const TIME_TOLERANCE: Duration = Duration::from_secs(2);
 
+/// Returns a note about the position that was reached. Another finding follows if damage, the
+/// archiver's clock or a gap may have kept the replay from its goal.
 pub(super) fn describe_replay(
     start: &ReplayStart,
     position: &ArchivePosition,
@@ -53,6 +55,8 @@ fn position_note(start: &ReplayStart, position: &ArchivePosition) -> Finding {
     Finding::note(Code::ArchiveMoment, Place::File, message)
 }
 
+/// Says how the state may differ from the requested time, or from the newest data. Returns `None`
+/// if it is within [`TIME_TOLERANCE`], or the goal is a revision.
 fn describe_gap_to_goal(
     position: &ArchivePosition,
     goal: ReplayGoal,

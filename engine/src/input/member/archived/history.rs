@@ -29,10 +29,13 @@ use crate::{
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
+/// Writes one key and its value to a bucket of the merged db.
 type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 
-/// Adds the wanted `changes` to the `newest` state, starting at the nearest base before them.
-pub(super) fn merge_key_history_of_bases(
+/// Adds the wanted `changes` to the `newest` state, starting at the nearest base before them. The
+/// result is a temporary db with the records of all states in between, and the other buckets of the
+/// newest one.
+pub(super) fn merge_key_history(
     newest: ReplayedSnapshot,
     archiver_runs: &[WalArchiverRun],
     changes: &WantedChanges,
@@ -42,14 +45,14 @@ pub(super) fn merge_key_history_of_bases(
 ) -> Result<ReplayedSnapshot, Error> {
     let ReplayedSnapshot { start: last_start, opened, mut position } = newest;
     let newest_state = Arc::new(opened);
-    let NeededBases { starts, has_base_before_wanted_changes } =
-        find_snapshots_covering_changes(&last_start, archiver_runs, changes, options)?;
+    let NeededBases { starts, has_earlier_base } =
+        find_needed_bases(&last_start, archiver_runs, changes, options)?;
     let first_start = starts.first().unwrap_or(&last_start);
 
     let has_earlier_timeline = archiver_runs
         .iter()
         .any(|run| run.timeline_number < last_start.archiver_run.timeline_number);
-    let covers_requested_period = has_base_before_wanted_changes && changes.since.is_some();
+    let covers_requested_period = has_earlier_base && changes.since.is_some();
     if has_earlier_timeline && !covers_requested_period {
         let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
@@ -63,29 +66,24 @@ pub(super) fn merge_key_history_of_bases(
     let key_filter =
         changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
     let mut history_writer = KeyHistoryWriter::new(key_filter.as_ref(), remarks, progress);
-    let may_changes_predate_archive = !has_base_before_wanted_changes;
+    let may_changes_predate_archive = !has_earlier_base;
     if may_changes_predate_archive && changes.dates_changes_by_other_keys {
-        let last_revision_without_measured_time = first_start.base_snapshot.revision;
-        history_writer.keep_all_keys_until_revision = last_revision_without_measured_time;
+        // The archiver has measured no times up to the first base.
+        history_writer.keep_all_keys_until = first_start.base_snapshot.revision;
     }
 
     let newest_store = Store::new(newest_state.database()?);
-    let mut buckets_with_key_before_meta = bucket::ALL;
-    // The keys decide about the compaction mark in the bucket `meta`.
-    buckets_with_key_before_meta.sort_unstable();
-    for name in buckets_with_key_before_meta {
+    let mut sorted_buckets = bucket::ALL;
+    // This puts `key` before `meta`, whose compacted revision is found while the keys are written.
+    sorted_buckets.sort_unstable();
+    for name in sorted_buckets {
         let mut bucket_writer = writer.bucket(name.as_bytes(), BucketOptions::default())?;
         let put = &mut |key: &[u8], value: &[u8]| bucket_writer.put(key, value);
         if name == bucket::KEY {
-            history_writer.append_from_base_to_base(&starts, options, put)?;
+            history_writer.append_earlier_states(&starts, options, put)?;
             history_writer.append_new_records(&last_start, &newest_state, &position, put)?;
         } else {
-            copy_bucket_with_compact_revision(
-                &newest_store,
-                name,
-                history_writer.compact_revision_of_oldest_snapshot,
-                put,
-            )?;
+            copy_bucket(&newest_store, name, history_writer.first_compact_revision, put)?;
         }
     }
 
@@ -105,12 +103,15 @@ pub(super) fn merge_key_history_of_bases(
 }
 
 struct NeededBases {
-    /// The oldest first.
+    /// The bases to replay, the oldest first.
     starts: Vec<ReplayStart>,
-    has_base_before_wanted_changes: bool,
+    /// Whether the first of them precedes the wanted changes.
+    has_earlier_base: bool,
 }
 
-fn find_snapshots_covering_changes(
+/// Lists the bases of the timeline up to `last_start`, beginning with the nearest one before the
+/// wanted `changes`, or else with the oldest.
+fn find_needed_bases(
     last_start: &ReplayStart,
     archiver_runs: &[WalArchiverRun],
     changes: &WantedChanges,
@@ -138,12 +139,14 @@ fn find_snapshots_covering_changes(
     // After a step back of the clock, a later base may seem early enough too.
     let bases_before_changes =
         starts.iter().take_while(|start| changes.begin_after_base(start)).count();
-    let nearest_base_before_changes = bases_before_changes.saturating_sub(1);
-    starts.drain(..nearest_base_before_changes);
-    Ok(NeededBases { starts, has_base_before_wanted_changes: bases_before_changes > 0 })
+    let first_needed = bases_before_changes.saturating_sub(1);
+    starts.drain(..first_needed);
+    Ok(NeededBases { starts, has_earlier_base: bases_before_changes > 0 })
 }
 
-fn copy_bucket_with_compact_revision(
+/// Copies a bucket of `store`. In `meta`, the compacted revisions are replaced by
+/// `compact_revision`, or left out if there was no compaction.
+fn copy_bucket(
     store: &Store<'_>,
     bucket_name: &str,
     compact_revision: Option<i64>,
@@ -168,7 +171,7 @@ fn copy_bucket_with_compact_revision(
 /// Deletions that the archive has missed, and whose tombstones a compaction may have removed.
 struct DeletionsInGap {
     keys_without_tombstone: BTreeSet<Vec<u8>>,
-    /// Within the last revision of the gap.
+    /// The first unused sub-revision of the gap's last revision, where new tombstones are written.
     first_free_revision: Revision,
 }
 
@@ -180,6 +183,8 @@ impl DeletionsInGap {
         }
     }
 
+    /// Accounts for a record that has survived the compaction: its key needs no second tombstone,
+    /// and its sub-revision is taken.
     fn note_surviving_record(&mut self, record_key: RecordKey, key: &[u8]) {
         if record_key.tombstone {
             self.keys_without_tombstone.remove(key);
@@ -195,10 +200,12 @@ struct KeyHistoryWriter<'j> {
     key_filter: Option<&'j KeyFilter>,
     /// Up to this revision, the uncompacted records of all keys are kept. The archiver has not
     /// measured their times, but their values may contain timestamps.
-    keep_all_keys_until_revision: i64,
+    keep_all_keys_until: i64,
     last_written_revision: i64,
+    /// The wanted keys whose last written record is not a tombstone.
     live_keys: BTreeSet<Vec<u8>>,
-    compact_revision_of_oldest_snapshot: Option<i64>,
+    /// The compacted revision of the first state, once that has been written.
+    first_compact_revision: Option<i64>,
     revision_times: Vec<TimedRevisions>,
     remarks: &'j mut Vec<Finding>,
     progress: &'j dyn Progress,
@@ -212,17 +219,19 @@ impl<'j> KeyHistoryWriter<'j> {
     ) -> Self {
         Self {
             key_filter,
-            keep_all_keys_until_revision: 0,
+            keep_all_keys_until: 0,
             last_written_revision: 0,
             live_keys: BTreeSet::new(),
-            compact_revision_of_oldest_snapshot: None,
+            first_compact_revision: None,
             revision_times: Vec::new(),
             remarks,
             progress,
         }
     }
 
-    fn append_from_base_to_base(
+    /// Replays each base except the last up to the next one, and writes the new records. Damage
+    /// only causes a warning.
+    fn append_earlier_states(
         &mut self,
         starts: &[ReplayStart],
         options: &Options,
@@ -244,7 +253,9 @@ impl<'j> KeyHistoryWriter<'j> {
         Ok(())
     }
 
-    /// A replay removes no records, so only a gap can have cost any.
+    /// Writes the wanted records of `state` that are later than those written so far. A replay
+    /// removes no records, so some can only be missing if the base was compacted during a gap in
+    /// the archive. Keys that disappeared in such a gap get a tombstone at its end.
     fn append_new_records(
         &mut self,
         start: &ReplayStart,
@@ -259,10 +270,10 @@ impl<'j> KeyHistoryWriter<'j> {
             .compacted_to(compact_revision);
 
         let mut deleted_in_gap = DeletionsInGap::at_end_of_gap(compact_revision);
-        let is_first_state = self.compact_revision_of_oldest_snapshot.is_none();
+        let is_first_state = self.first_compact_revision.is_none();
         let has_compaction_left_gap = compact_revision > self.last_written_revision;
         if is_first_state {
-            self.compact_revision_of_oldest_snapshot = Some(compact_revision);
+            self.first_compact_revision = Some(compact_revision);
         } else if has_compaction_left_gap {
             deleted_in_gap.keys_without_tombstone =
                 self.live_keys_deleted_by(compact_revision, &keyspace).map_err(replay_error)?;
@@ -274,15 +285,15 @@ impl<'j> KeyHistoryWriter<'j> {
             let item = item?;
             let Record { key: RecordKey { revision, tombstone }, kv } =
                 Record::decode(&item).map_err(replay_error)?;
-            let was_written_from_earlier_state = revision.main <= self.last_written_revision;
-            if was_written_from_earlier_state {
+            let is_already_written = revision.main <= self.last_written_revision;
+            if is_already_written {
                 continue;
             }
 
             let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
             let is_after_compaction = revision.main > compact_revision;
             let is_exempt_from_key_filter =
-                is_after_compaction && revision.main <= self.keep_all_keys_until_revision;
+                is_after_compaction && revision.main <= self.keep_all_keys_until;
             let preserves_current_revision = revision.main == keyspace.last_record();
             if !is_wanted_key && !is_exempt_from_key_filter && !preserves_current_revision {
                 continue;
@@ -308,6 +319,8 @@ impl<'j> KeyHistoryWriter<'j> {
         state.check()
     }
 
+    /// Returns the keys that are live in the history so far, but do not exist in `keyspace` at
+    /// `revision`.
     fn live_keys_deleted_by(
         &self,
         revision: i64,
@@ -336,6 +349,8 @@ impl<'j> KeyHistoryWriter<'j> {
         self.remarks.push(warning(Code::ArchiveGap, message));
     }
 
+    /// Writes a tombstone for each key that was deleted in the gap, and removes it from
+    /// `deletions`.
     fn write_missing_tombstones(
         &mut self,
         deletions: &mut DeletionsInGap,

@@ -1,6 +1,10 @@
 //! Opens one point in time of a continuous archive: a base snapshot, with the entries up to that
 //! point applied.
 //!
+//! A *run* is one stretch of history that the archiver recorded without a gap, and a *base* is one
+//! of its snapshots. A *timeline* consists of the runs that share one raft log, so each has its own
+//! revisions and raft indexes.
+//!
 //! `open` leads through the steps. `choose` finds the base, `apply` replays the entries, and
 //! `findings` says how close the `position` came to the `goal`. `history` joins many such states
 //! for the jobs that list `changes`. `continued` goes on with a WAL, and `earlier` names the

@@ -8,7 +8,7 @@ use super::{
     continued::WalDecision,
     earlier::describe_earlier_timelines,
     findings::{describe_replay, warning},
-    history::merge_key_history_of_bases,
+    history::merge_key_history,
 };
 use crate::{
     base::finding::{Code, Finding},
@@ -52,11 +52,12 @@ pub(in crate::input::member) fn open_point_in_time(
     let wal_decision = WalDecision::decide(&mut replayed, goal, &archiver_runs, options)?;
 
     if let Some(mut wanted_history) = options.job.wanted_key_history.clone() {
-        let may_wal_txns_read_any_key = matches!(wal_decision, WalDecision::Apply(_));
-        if may_wal_txns_read_any_key {
+        // A transaction in the WAL may read any key, so all keys must be kept for it.
+        let will_apply_wal = matches!(wal_decision, WalDecision::Apply(_));
+        if will_apply_wal {
             wanted_history.key_filter = None;
         }
-        replayed = merge_key_history_of_bases(
+        replayed = merge_key_history(
             replayed,
             &archiver_runs,
             &wanted_history,
@@ -69,8 +70,8 @@ pub(in crate::input::member) fn open_point_in_time(
         remarks.extend(describe_earlier_timelines(&replayed, &archiver_runs, options, progress)?);
     }
 
-    let highest_revision = highest_revision_of_all_timelines(&replayed, &archiver_runs, options)
-        .map_err(archive_error)?;
+    let highest_revision =
+        highest_archived_revision(&replayed, &archiver_runs, options).map_err(archive_error)?;
     let ReplayedSnapshot { mut opened, mut position, .. } = replayed;
     position.highest_revision = highest_revision;
     position.archiver_runs = archiver_runs.into();
@@ -84,7 +85,8 @@ pub(in crate::input::member) fn open_point_in_time(
     wal_decision.execute(opened, options, progress)
 }
 
-/// Only a question about a time needs the steps of the archiver's clock.
+/// Reads the jumps of the archiver's clock, and adds warnings about them to `remarks`. Only a query
+/// about a time needs them, but runs that are out of order always get a warning.
 fn read_archiver_clock_jumps(
     archiver_runs: &[WalArchiverRun],
     goal: ReplayGoal,
@@ -100,12 +102,10 @@ fn read_archiver_clock_jumps(
         return Ok(ArchiverClockJumps::default());
     };
 
-    let forces_costly_listing_of_wal_chunks = false;
-    let clock_corrections = ArchiverClockJumps::read(
-        archiver_runs,
-        forces_costly_listing_of_wal_chunks,
-        &options.unpacking,
-    )?;
+    // Listing all WAL chunks would cost a request for each folder.
+    let list_thoroughly = false;
+    let clock_corrections =
+        ArchiverClockJumps::read(archiver_runs, list_thoroughly, &options.unpacking)?;
     if changes_since.is_some() {
         remarks.extend(
             clock_corrections.describe_clock_jumps_since(requested_time).map(clock_warning),
@@ -118,15 +118,15 @@ fn read_archiver_clock_jumps(
     Ok(clock_corrections)
 }
 
-fn highest_revision_of_all_timelines(
+/// Returns the highest revision of any timeline of the archive. The end of a run is not looked up
+/// again if the replay has reached it.
+fn highest_archived_revision(
     replayed: &ReplayedSnapshot,
     archiver_runs: &[WalArchiverRun],
     options: &Options,
 ) -> Result<i64, archive::Error> {
-    let Options { moment: target_time_or_revision, to: target_index, .. } = options;
-    let is_replayed_to_end = target_time_or_revision.is_none()
-        && target_index.is_none()
-        && replayed.position.damage.is_none();
+    let is_replayed_to_end =
+        options.moment.is_none() && options.to.is_none() && replayed.position.damage.is_none();
 
     let mut highest_revision = replayed.position.highest_revision;
     for timeline_runs in

@@ -15,6 +15,7 @@ pub(super) struct TimeWindow {
     pub latest: Time,
 }
 
+/// Consecutive revisions that were written within the same time window.
 #[derive(Clone, Debug)]
 pub(super) struct TimedRevisions {
     pub revisions: RangeInclusive<i64>,
@@ -33,7 +34,7 @@ pub(crate) struct ArchivePosition {
     pub highest_revision: i64,
     /// Number of entries after the base.
     pub applied_entries: u64,
-    /// The compaction mark of the base. The state still has all later records.
+    /// The compacted revision of the base. The state still has all later records.
     pub base_compact_revision: i64,
     /// Set if the state has the changes of several bases.
     pub merged_key_history: Option<MergedKeyHistory>,
@@ -56,13 +57,15 @@ pub(crate) struct ArchivePosition {
 }
 
 impl ArchivePosition {
-    /// The newest revision that was certainly written by `time`, which is not before the base.
+    /// Returns the newest revision that was certainly written by `time`, which must not be before
+    /// the base.
     pub fn last_revision_written_by(&self, time: Time) -> i64 {
         let first_uncertain = self.revision_times.iter().find(|timed| timed.written.latest > time);
         first_uncertain.map_or(self.revision, |timed| timed.revisions.start() - 1)
     }
 
-    /// The earliest and the latest time of `revision`, unless it is in the base.
+    /// Returns the earliest and the latest time at which `revision` can have been written, unless
+    /// it is in the base.
     pub fn write_time_bounds(&self, revision: i64) -> Option<(Time, Time)> {
         let position =
             self.revision_times.partition_point(|timed| *timed.revisions.end() < revision);

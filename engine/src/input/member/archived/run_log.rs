@@ -15,8 +15,8 @@ use crate::{
 /// The readable entries of a run since one of its bases. There may be gaps between them.
 #[derive(Default)]
 pub(crate) struct ArchivedWal {
-    entry_batches: Vec<EntryBlock>,
-    /// The last entry that the name of a file shows.
+    blocks: Vec<EntryBlock>,
+    /// The highest raft index that the name of a file shows. Later entries are ignored.
     pub last_archived_index: u64,
     pub has_base_snapshot: bool,
 }
@@ -30,11 +30,12 @@ pub(crate) enum AppliedEntries {
 
 struct ArchivedEntry<'b> {
     entry: EntryRef<'b>,
-    /// Of the member that wrote the entry.
-    writer_etcd_release: Line,
+    /// The etcd release of the member that wrote the entry.
+    release: Line,
 }
 
 impl ArchivedWal {
+    /// Reads the WAL chunks of `run` that have entries from `first_index` on.
     fn read_from(run: &WalArchiverRun, first_index: u64, options: &Options) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
         let archive_error = |error| Error::from_archive_error(&run.path, error);
@@ -42,34 +43,30 @@ impl ArchivedWal {
         let index_before_each_dir = &contents.raft_index_before_each_wal_dir;
 
         let last_base_index = contents.base_snapshots.last().map(|base| base.index);
-        let mut last_index_in_file_names =
+        let mut last_archived_index =
             last_base_index.max(index_before_each_dir.last().copied()).unwrap_or_default();
 
-        let mut entry_batches = Vec::new();
-        let dirs_starting_by_first_index =
-            index_before_each_dir.partition_point(|index| *index < first_index);
-        let dir_containing_first_index = dirs_starting_by_first_index.saturating_sub(1);
-        for index_before_dir in index_before_each_dir.iter().skip(dir_containing_first_index) {
+        let mut blocks = Vec::new();
+        let earlier_dir_count = index_before_each_dir.partition_point(|index| *index < first_index);
+        let first_dir = earlier_dir_count.saturating_sub(1);
+        for index_before_dir in index_before_each_dir.iter().skip(first_dir) {
             for chunk in
                 list_archived_log_files(&run.folder_for_entries_after(*index_before_dir), unpacking)
                     .map_err(archive_error)?
             {
-                last_index_in_file_names = last_index_in_file_names.max(chunk.end.index);
+                last_archived_index = last_archived_index.max(chunk.end.index);
 
                 let has_entries = chunk.end.index > chunk.preceding_index;
                 if has_entries && chunk.end.index >= first_index {
-                    entry_batches.extend(chunk.blocks(run, unpacking).map_err(archive_error)?);
+                    blocks.extend(chunk.blocks(run, unpacking).map_err(archive_error)?);
                 }
             }
         }
-        Ok(Self {
-            entry_batches,
-            last_archived_index: last_index_in_file_names,
-            has_base_snapshot: last_base_index.is_some(),
-        })
+        Ok(Self { blocks, last_archived_index, has_base_snapshot: last_base_index.is_some() })
     }
 
-    /// The last state of `run`, unless all its bases are damaged, and the entries since its base.
+    /// Returns the last state of `run`, and the entries since its base. If all its bases are
+    /// damaged, returns no state, and all entries.
     pub fn read_with_final_state(
         run: &WalArchiverRun,
         options: &Options,
@@ -87,19 +84,19 @@ impl ArchivedWal {
             return Ok((Some(final_state), entries_since_base));
         }
 
-        let lowest_raft_index = 0;
-        let all_entries = Self::read_from(run, lowest_raft_index, options)?;
-        let no_final_state = None;
-        Ok((no_final_state, all_entries))
+        let all_entries = Self::read_from(run, 0, options)?;
+        Ok((None, all_entries))
     }
 
     fn ignore_entries_after(&mut self, raft_index: u64) {
         self.last_archived_index = raft_index;
     }
 
+    /// Returns the entries in the order of their raft indexes. Of several with one index, the first
+    /// is kept.
     fn sorted_unique_entries(&self) -> Vec<ArchivedEntry<'_>> {
         let mut entries = Vec::new();
-        for block in &self.entry_batches {
+        for block in &self.blocks {
             for stored in block.entries().filter(|entry| entry.index <= self.last_archived_index) {
                 let entry = EntryRef {
                     r#type: Some(stored.kind),
@@ -107,7 +104,7 @@ impl ArchivedWal {
                     index: stored.index,
                     data: stored.data,
                 };
-                entries.push(ArchivedEntry { entry, writer_etcd_release: block.line });
+                entries.push(ArchivedEntry { entry, release: block.line });
             }
         }
 
@@ -120,6 +117,7 @@ impl ArchivedWal {
         self.sorted_unique_entries().into_iter().map(|archived| archived.entry).collect()
     }
 
+    /// Returns the entries that follow `raft_index`, up to the first gap.
     fn contiguous_entries_after(&self, raft_index: u64) -> Vec<ArchivedEntry<'_>> {
         let later_entries = self
             .sorted_unique_entries()
@@ -139,9 +137,9 @@ impl ArchivedWal {
         contiguous
     }
 
-    /// A copy of `state`, which ends at `applied_index`, with the entries that follow it without a
-    /// gap. Returns `None` if there are none, or they cannot be applied. The caller must check that
-    /// both have one timeline.
+    /// Returns a copy of `state`, which ends at `applied_index`, with the entries that follow it
+    /// without a gap. Returns `None` if there are none, or they cannot be applied. The caller must
+    /// check that both have one timeline.
     pub fn apply_to_copy_of(
         &self,
         state: &Opened,
@@ -151,12 +149,7 @@ impl ArchivedWal {
         let entries = self.contiguous_entries_after(applied_index);
         let Some(first_entry) = entries.first() else { return Ok(None) };
 
-        let replayed = replay_into_changed_pages(
-            state.database()?,
-            first_entry.writer_etcd_release,
-            &entries,
-            progress,
-        );
+        let replayed = replay_to_patch(state.database()?, first_entry.release, &entries, progress);
         progress.go_on()?;
         let Ok(patch) = replayed else { return Ok(None) };
 
@@ -169,16 +162,17 @@ impl ArchivedWal {
     }
 }
 
-fn replay_into_changed_pages(
+/// Applies `entries` to `db` in memory, and returns the pages that change.
+fn replay_to_patch(
     db: Db<'_>,
     initial_etcd_release: Line,
     entries: &[ArchivedEntry<'_>],
     progress: &dyn Progress,
 ) -> Result<Patched, replay::Error> {
     let mut state = State::load(&Store::new(db), initial_etcd_release, progress)?;
-    for ArchivedEntry { entry, writer_etcd_release } in entries {
+    for ArchivedEntry { entry, release } in entries {
         progress.go_on()?;
-        state.use_rules_of_release(*writer_etcd_release);
+        state.use_rules_of_release(*release);
         let decoded = Decoded::from_entry(entry);
         state.apply(entry.index, entry.term, &decoded)?;
     }
@@ -186,7 +180,9 @@ fn replay_into_changed_pages(
 }
 
 impl Opened {
-    /// For a continuous archive, the entries since the opened base.
+    /// Reads the entries since the opened base, or returns `None` unless this is a continuous
+    /// archive. Entries after the opened position are only read if damage may have kept the replay
+    /// from them.
     pub(crate) fn read_archived_wal(
         &self,
         applied: AppliedEntries,
@@ -198,13 +194,12 @@ impl Opened {
         let wants_newest_data = position.requested_point_in_time.is_none();
         let has_skipped_damaged_file =
             self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
-        let may_damage_hide_later_entries =
+        let include_unapplied =
             position.damage.is_some() || (wants_newest_data && has_skipped_damaged_file);
-        let include_unapplied = may_damage_hide_later_entries;
         let include_applied = applied == AppliedEntries::Included;
         if !include_unapplied && !include_applied {
             let no_entries = ArchivedWal {
-                entry_batches: Vec::new(),
+                blocks: Vec::new(),
                 last_archived_index: position.index,
                 has_base_snapshot: true,
             };

@@ -6,7 +6,8 @@ use crate::input::{
 };
 
 impl Opened {
-    /// The oldest first. Empty unless this is a continuous archive.
+    /// Returns all runs of the archive, the oldest first. There are none unless this is a
+    /// continuous archive.
     pub(in crate::input::member) fn archiver_runs(&self) -> &[WalArchiverRun] {
         self.position_in_wal_archive().map_or(&[], |position| &position.archiver_runs)
     }
@@ -38,7 +39,7 @@ impl Opened {
         let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
             runs_up_to_opened.partition(|run| run.timeline_number <= earlier_timeline);
 
-        let first_base_of = |run| facts_of_first_base_snapshot(run, options);
+        let first_base_of = |run| first_base_facts(run, options);
         let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
         let first_base_of_next_timeline = later_runs.into_iter().find_map(first_base_of);
         first_base_of_next_timeline
@@ -63,11 +64,12 @@ impl Opened {
         let earlier_timeline = earlier_run.timeline_number;
         let mut later_runs =
             self.archiver_runs().iter().filter(|run| run.timeline_number > earlier_timeline);
-        later_runs.find_map(|run| facts_of_first_base_snapshot(run, options)?.revision)
+        later_runs.find_map(|run| first_base_facts(run, options)?.revision)
     }
 }
 
-fn facts_of_first_base_snapshot(run: &WalArchiverRun, options: &Options) -> Option<BackupFacts> {
+/// Describes the first base of `run` by its name, without opening it.
+fn first_base_facts(run: &WalArchiverRun, options: &Options) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
     let base = contents.base_snapshots.first()?;
     Some(BackupFacts {

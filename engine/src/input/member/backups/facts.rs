@@ -1,4 +1,4 @@
-//! What a backup says about itself, without a pass over its records.
+//! Collects what a backup says about itself, without a pass over its records.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,8 +26,8 @@ use crate::{
 /// A recovery does not unpack or copy a larger file only to learn its revision.
 const MAX_BYTES_TO_UNPACK: u64 = 1 << 20;
 
-/// A backup, as its name, its manifest or the small buckets of its db describe it. The default
-/// knows nothing.
+/// A backup, as its name, its manifest or the small buckets of its db describe it. In the default
+/// value, everything is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BackupFacts {
     pub path: PathBuf,
@@ -38,7 +38,7 @@ pub(crate) struct BackupFacts {
     pub time: Option<Time>,
     /// Whether the time comes from its manifest or from our own name for it, which a copy keeps.
     pub has_exact_time: bool,
-    /// Whether its db has been opened, also in vain.
+    /// Whether its db has been opened, or the attempt has failed.
     pub is_db_read: bool,
     /// Whether that db belongs to another program.
     pub is_of_other_program: bool,
@@ -161,6 +161,7 @@ impl BackupFacts {
         }
     }
 
+    /// Opens the backup without decompressing the values of a compressed snapshot.
     fn open_for_metadata(
         &self,
         options: &Options,
@@ -196,6 +197,8 @@ impl BackupFacts {
         snapshot_with_key_index.has_writes_as_current_versions(writes)
     }
 
+    /// Whether the db has a record for each of the `writes`, and none of its last records
+    /// overwrites one of them. Returns `None` if the db cannot be read.
     fn are_current_versions_in_db(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
@@ -203,7 +206,7 @@ impl BackupFacts {
         progress: &dyn Progress,
     ) -> Option<bool> {
         /// How many of the last records are searched for a later write.
-        const MAX_RECORDS_SEARCHED_FOR_OVERWRITES: usize = 4096;
+        const MAX_SEARCHED_RECORDS: usize = 4096;
 
         let opened = self.open_for_metadata(options, progress).ok()?;
         let keyspace = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
@@ -217,7 +220,8 @@ impl BackupFacts {
             are_all_current &= has_write;
         }
 
-        for item in &keyspace.bucket()?.last_items(MAX_RECORDS_SEARCHED_FOR_OVERWRITES).ok()? {
+        for item in &keyspace.bucket()?.last_items(MAX_SEARCHED_RECORDS).ok()? {
+            // A restore raises the revision by writing a record without a value.
             let is_revision_bump_marker = item.value.is_empty();
             if is_revision_bump_marker {
                 continue;

@@ -8,6 +8,9 @@ use crate::base::time::Time;
 /// Files whose times lie closer together may have got them from one copy.
 const MAX_COPY_DURATION: Duration = Duration::from_secs(30 * 60);
 
+/// The revision at which a new cluster starts.
+const EMPTY_CLUSTER_REVISION: i64 = 1;
+
 /// When one backup was taken, compared with another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupOrder {
@@ -39,7 +42,7 @@ pub(crate) fn is_clearly_later(time: Option<Time>, other: Option<Time>) -> bool 
 }
 
 impl BackupFacts {
-    /// When this backup was taken, compared with `other`.
+    /// Says when this backup was taken, compared with `other`.
     pub fn order_to(&self, other: &Self) -> BackupOrder {
         if other.is_known_to_be_after(self) {
             BackupOrder::Earlier
@@ -52,6 +55,8 @@ impl BackupFacts {
         }
     }
 
+    /// Whether this backup is later than `other`. Unless both times are exact, they must differ by
+    /// more than a copy can explain.
     fn is_known_to_be_after(&self, other: &Self) -> bool {
         if self.has_exact_time && other.has_exact_time {
             self.time > other.time
@@ -97,17 +102,15 @@ impl BackupFacts {
     /// is clearly above that of every earlier backup of this cluster.
     pub fn shows_restore_since(&self, earlier_backups: &[&Self]) -> bool {
         let Some(start_revision) = self.min_revision_at_raft_log_start() else { return false };
-        let revision_of_empty_cluster = 1;
-        let may_have_started_empty = start_revision <= revision_of_empty_cluster;
+        let may_have_started_empty = start_revision <= EMPTY_CLUSTER_REVISION;
         if may_have_started_empty {
             return false;
         }
 
         let may_share_raft_log = |backup: &&Self| {
             let is_other_cluster = backup.is_same_cluster_as(self) == Some(false);
-            let has_log_begun_after_this_backup =
-                backup.min_revision_at_raft_log_start() > self.revision;
-            backup.revision.is_some() && !is_other_cluster && !has_log_begun_after_this_backup
+            let has_later_log = backup.min_revision_at_raft_log_start() > self.revision;
+            backup.revision.is_some() && !is_other_cluster && !has_later_log
         };
         let candidates = earlier_backups.iter().copied().filter(may_share_raft_log);
         let with_latest_log_start =
@@ -115,21 +118,20 @@ impl BackupFacts {
         let Some(earlier) = with_latest_log_start else { return true };
 
         earlier
-            .max_revision_at_raft_log_start()
+            .max_start_revision()
             .is_some_and(|highest_without_restore| start_revision > highest_without_restore)
     }
 
+    /// Returns the highest revision at which the raft log of this backup plausibly began.
+    ///
     /// A restore keeps the revision and sets the index back to 1, so it raises the start by about
     /// the old index. Without a restore, the start moves only by the entries that made no revision,
     /// which are taken to be fewer than half of all.
-    fn max_revision_at_raft_log_start(&self) -> Option<i64> {
-        let start_if_all_entries_made_revisions = self.min_revision_at_raft_log_start()?;
+    fn max_start_revision(&self) -> Option<i64> {
+        let min_start = self.min_revision_at_raft_log_start()?;
         let entry_count = self.index?;
-        let assumed_max_entries_without_revision = entry_count / 2;
-        Some(
-            start_if_all_entries_made_revisions
-                .saturating_add_unsigned(assumed_max_entries_without_revision),
-        )
+        let max_without_revision = entry_count / 2;
+        Some(min_start.saturating_add_unsigned(max_without_revision))
     }
 }
 

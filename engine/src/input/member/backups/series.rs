@@ -13,18 +13,19 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SeriesGrouping {
     /// For a recovery, which must not miss a backup of its cluster: a common cluster id or member.
-    /// If the ids are unknown, the same job.
+    /// If the ids are unknown, the same path pattern.
     ClusterOrMemberIdElsePathPattern,
     /// For `prune`, which must not let one backup replace that of another cluster: a common cluster
-    /// id. Without one, the same job and members that do not contradict.
+    /// id. Without one, the same path pattern and members that do not contradict.
     ClusterIdElsePathPatternAndMembers,
     /// For a search through time: members that do not contradict.
     #[cfg(any(feature = "search", test))]
     Members,
 }
 
+/// The backups that seem to come from one cluster.
 #[derive(Default)]
-struct BackupsOfOneCluster {
+struct Series {
     /// The positions of its backups.
     positions: Vec<usize>,
     /// The members and the owner of the WAL of all its backups together.
@@ -40,14 +41,13 @@ pub(crate) fn group_into_series(
     grouping: SeriesGrouping,
 ) -> Vec<Vec<usize>> {
     // After a recovery, a backup without ids most likely continues the latest series.
-    let assumes_latest_cluster_if_ambiguous =
-        grouping == SeriesGrouping::ClusterOrMemberIdElsePathPattern;
+    let prefers_latest_series = grouping == SeriesGrouping::ClusterOrMemberIdElsePathPattern;
 
-    let mut all_series: Vec<BackupsOfOneCluster> = Vec::new();
+    let mut all_series: Vec<Series> = Vec::new();
     for (position, backup) in backups.iter().enumerate() {
         let is_of_same_cluster =
-            |series: &BackupsOfOneCluster| series.seems_same_cluster_as(backup, backups, grouping);
-        let matching_series = if assumes_latest_cluster_if_ambiguous {
+            |series: &Series| series.seems_same_cluster_as(backup, backups, grouping);
+        let matching_series = if prefers_latest_series {
             all_series.iter().rposition(is_of_same_cluster)
         } else {
             all_series.iter().position(is_of_same_cluster)
@@ -55,11 +55,11 @@ pub(crate) fn group_into_series(
 
         let series_index = matching_series.unwrap_or(all_series.len());
         if matching_series.is_none() {
-            all_series.push(BackupsOfOneCluster::default());
+            all_series.push(Series::default());
         }
         all_series[series_index].add(position, backup);
 
-        if assumes_latest_cluster_if_ambiguous {
+        if prefers_latest_series {
             let most_recently_extended = all_series.remove(series_index);
             all_series.push(most_recently_extended);
         }
@@ -67,7 +67,9 @@ pub(crate) fn group_into_series(
     all_series.into_iter().map(|series| series.positions).collect()
 }
 
-impl BackupsOfOneCluster {
+impl Series {
+    /// Whether `candidate` belongs to this series by the rule `grouping`. The positions of the
+    /// series refer to `all_backups`.
     fn seems_same_cluster_as(
         &self,
         candidate: &BackupFacts,
@@ -102,8 +104,8 @@ impl BackupsOfOneCluster {
         }
     }
 
-    /// The series remembers all member ids of its backups, and the first member that a copied WAL
-    /// names, so that the next backup is compared with all of them at once.
+    /// Adds a backup. The series remembers all member ids of its backups, and the first member that
+    /// a copied WAL names, so that the next backup is compared with all of them at once.
     fn add(&mut self, position: usize, backup: &BackupFacts) {
         self.positions.push(position);
         self.combined_facts.members.extend(&backup.members);
@@ -141,9 +143,9 @@ pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
 
     for mut files in by_path_pattern.into_values() {
         let mtimes = set_of(files.iter().filter_map(|file| file.time));
-        let were_mtimes_reset_by_copying =
+        let were_copied_together =
             !is_clearly_later(mtimes.last().copied(), mtimes.first().copied());
-        if !were_mtimes_reset_by_copying {
+        if !were_copied_together {
             continue;
         }
 
