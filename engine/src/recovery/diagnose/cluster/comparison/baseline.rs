@@ -45,6 +45,7 @@ pub(super) struct DirWithReplayLimit {
 }
 
 impl Baseline {
+    /// Chooses the best of all members, and compares each log with its log.
     pub fn new(survey: &Survey, facts: &[Facts]) -> Self {
         let overlaps = vec![LogOverlap::default(); facts.len()];
         Self { member: None, overlaps, is_undecided: false }.among(survey, facts, |_| true)
@@ -98,13 +99,15 @@ impl Baseline {
             else {
                 return None;
             };
-            let end = last_log_entry(facts, input)?;
+            let input_end = last_log_entry(facts, input)?;
 
             let diverged = differ_from
-                .filter(|&first_conflict| end < source_end && first_conflict <= end.index)
-                .map(|first_conflict| (first_conflict, end.index));
+                .filter(|&first_conflict| {
+                    input_end < source_end && first_conflict <= input_end.index
+                })
+                .map(|first_conflict| (first_conflict, input_end.index));
             // With five members, the three missing ones may have committed these entries later.
-            let overruled = diverged.filter(|_| survey.do_intact_wals_overlap_every_majority());
+            let overruled = diverged.filter(|_| survey.do_wals_cover_quorum());
             let behind =
                 if input == source { 0 } else { source_end.index.saturating_sub(agrees_to) };
             Some(LogOverlap {

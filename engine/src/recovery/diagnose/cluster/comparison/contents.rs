@@ -1,4 +1,4 @@
-//! Compares the contents of members, and finds data that only one of them has.
+//! Compares the data of members, and finds the writes that only one of them has.
 
 use std::{
     cmp::Reverse,
@@ -106,8 +106,8 @@ impl<'a> Content<'a> {
         if !can_lag_explain_revisions {
             return self.describe_missing_revisions(newer).map(DataComparison::Different);
         }
-        let must_leases_users_and_roles_match = older_raft_index == newer_raft_index;
-        if !must_leases_users_and_roles_match {
+        let must_other_buckets_match = older_raft_index == newer_raft_index;
+        if !must_other_buckets_match {
             return Ok(DataComparison::Equal);
         }
 
@@ -140,6 +140,8 @@ impl<'a> Content<'a> {
 }
 
 impl Contents {
+    /// Sorts `inputs` into groups with equal data, the largest first.
+    ///
     /// Each input is compared with the first of every group. It joins a group if it equals only
     /// that one, and starts a new group if it equals none and differs from at least one. Otherwise
     /// it is left out. `compare_data` gets its two arguments in the order of `inputs`.
@@ -173,19 +175,17 @@ impl Contents {
             match equal_groups.as_mut_slice() {
                 [] if is_first_input || revision_of_difference.is_some() => {
                     for group in &mut groups {
-                        group.remove_inputs_that_predate_divergence(
+                        group.remove_undecided_inputs(
                             input,
                             revision_of_difference,
                             &compare_data,
                         )?;
                     }
-                    groups.push(EqualDataGroup {
-                        representative: input,
-                        inputs_matching_representative: Vec::new(),
-                    });
+                    groups.push(EqualDataGroup { representative: input, equal_inputs: Vec::new() });
                 }
-                [only_equal_group] => only_equal_group.inputs_matching_representative.push(input),
-                _unrelated_or_older_than_divergence => {}
+                [only_equal_group] => only_equal_group.equal_inputs.push(input),
+                // The input cannot be compared, or is older than the divergence.
+                _ => {}
             }
         }
 
@@ -202,6 +202,7 @@ impl Contents {
         self.group_number_of(input).is_some()
     }
 
+    /// Whether `input` was compared, and is outside the group whose data is taken to be correct.
     pub(crate) fn is_known_to_hold_wrong_data(&self, input: InputIndex) -> bool {
         self.is_in_any_group(input)
             && self
@@ -279,21 +280,23 @@ pub(super) fn newest_first<'s, 'a>(inputs: &'s [Content<'a>]) -> Vec<&'s Content
     sorted
 }
 
+/// Inputs with equal data. Further inputs are compared only with the `representative`.
 struct EqualDataGroup<'s, 'a> {
     representative: &'s Content<'a>,
-    inputs_matching_representative: Vec<&'s Content<'a>>,
+    equal_inputs: Vec<&'s Content<'a>>,
 }
 
 impl<'a> EqualDataGroup<'_, 'a> {
-    /// An input that agrees with another group too does not show which group is right. Neither does
-    /// an old copy that cannot be compared with that group, and ends before the difference.
-    fn remove_inputs_that_predate_divergence(
+    /// Removes the inputs that do not show whether this group or another one is right: those that
+    /// agree with the other group too, and old copies that cannot be compared with it and end
+    /// before the difference.
+    fn remove_undecided_inputs(
         &mut self,
         input_of_other_group: &Content<'a>,
         revision_of_difference: Option<i64>,
         compare_data: &impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
     ) -> Result<(), Error> {
-        for input in std::mem::take(&mut self.inputs_matching_representative) {
+        for input in std::mem::take(&mut self.equal_inputs) {
             let ends_before_difference = revision_of_difference
                 .is_some_and(|revision| input.space.current_revision() < revision);
             let predates_divergence = match compare_data(input, input_of_other_group)? {
@@ -302,7 +305,7 @@ impl<'a> EqualDataGroup<'_, 'a> {
                 DataComparison::Unknown => ends_before_difference,
             };
             if !predates_divergence {
-                self.inputs_matching_representative.push(input);
+                self.equal_inputs.push(input);
             }
         }
 
@@ -311,13 +314,14 @@ impl<'a> EqualDataGroup<'_, 'a> {
 
     fn input_indexes(&self) -> Vec<InputIndex> {
         std::iter::once(&self.representative)
-            .chain(&self.inputs_matching_representative)
+            .chain(&self.equal_inputs)
             .map(|content| content.input)
             .collect()
     }
 }
 
-/// A difference whose first revision is unknown.
+/// Describes `differing_keys` as a difference whose first revision is unknown. Returns `None` if
+/// there are no such keys.
 pub(super) fn difference_in_keys(
     differing_keys: Vec<Vec<u8>>,
     revision: i64,
@@ -337,14 +341,13 @@ fn difference_beyond_values(
     key_count: u64,
     last_compared_revision: i64,
 ) -> Difference {
-    let do_keys_differ_in_existence_or_metadata = true;
     Difference {
         first_revision: None,
         compared_to: last_compared_revision,
         keys_at: last_compared_revision,
         keys: listed_keys,
         count: key_count,
-        other_revisions: do_keys_differ_in_existence_or_metadata,
+        other_revisions: true,
     }
 }
 
@@ -371,23 +374,22 @@ impl Held {
     /// Summarizes what is lost without the WAL entries in `raft_indexes`: the keys
     /// that they put or delete. For a deleted range, only its first key is listed.
     ///
-    /// `keys_of_member_lacking_range` is the key space of a member without these entries. A key
+    /// `lacking_view` is the key space of a member without these entries. A key
     /// is left out if it already has its final value there. Returns `None` if the entries write
     /// keys and all of them are left out.
     ///
     /// # Errors
-    /// If a record of `keys_of_member_lacking_range` is damaged.
+    /// If a record of `lacking_view` is damaged.
     pub(crate) fn from_wal_entries(
         log: &Log<'_>,
         raft_indexes: RangeInclusive<u64>,
-        keys_of_member_lacking_range: Option<&View<'_>>,
+        lacking_view: Option<&View<'_>>,
     ) -> Result<Option<Self>, Error> {
         let mut final_values = BTreeMap::new();
         let mut entry_indexes = BTreeSet::new();
-        let entries_not_overwritten = log.effective();
-        for logged in entries_not_overwritten
-            .iter()
-            .filter(|logged| raft_indexes.contains(&logged.entry.index))
+        let effective_entries = log.effective();
+        for logged in
+            effective_entries.iter().filter(|logged| raft_indexes.contains(&logged.entry.index))
         {
             entry_indexes.insert(logged.entry.index);
             if let Some(request) = logged.request() {
@@ -401,7 +403,7 @@ impl Held {
         let has_writes = !final_values.is_empty();
         let mut changed_keys = BTreeSet::new();
         for (key, final_value) in final_values {
-            let already_has_value = match keys_of_member_lacking_range {
+            let already_has_value = match lacking_view {
                 Some(view) => {
                     view.get(&key)?.map(|record| record.kv.value) == final_value.as_deref()
                 }
@@ -442,6 +444,7 @@ impl Held {
 
             let record = Record::decode(&item)?;
             later_revisions.insert(record.key.revision.main);
+            // A restore raises the revision by writing a record with an empty key.
             let is_revision_bump_marker = !is_readable_by_clients(record.kv.key);
             if !is_revision_bump_marker {
                 changed_keys.insert(record.kv.key.to_vec());

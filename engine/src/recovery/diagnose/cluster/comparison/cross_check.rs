@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// After this many unexplained differences, a db is not checked against further dbs.
-const MAX_UNEXPLAINED_MISMATCHES_PER_DB: usize = 3;
+const MAX_UNEXPLAINED_MISMATCHES: usize = 3;
 
 /// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an
 /// older db. Marks them as damaged in `inputs.facts`, and returns their input indexes. A difference
@@ -30,7 +30,7 @@ pub(crate) fn mark_dbs_with_lost_writes(
     inputs: &mut RecoveryInputs<'_>,
     divergence: Option<&DataDivergence>,
 ) -> Result<Vec<InputIndex>, AgainstError> {
-    let oldest_first = inputs_checkable_by_wal_replay_oldest_first(inputs);
+    let oldest_first = checkable_inputs(inputs);
     let mut search = LostWriteSearch {
         inputs,
         divergence,
@@ -50,7 +50,7 @@ pub(crate) fn mark_dbs_with_lost_writes(
         // Two members do not lose the same records. The backup may have inherited a stale page
         // instead.
         let may_backup_be_wrong = conflict.db_at_fault == DbAtFault::NewerUnlessOlderBackupIsStale
-            && has_other_member_same_mismatch(inputs, &damaged_dbs, input, conflict);
+            && is_mismatch_repeated(inputs, &damaged_dbs, input, conflict);
         if may_backup_be_wrong {
             unexplained_db_mismatches.push(describe_unexplained_mismatch(inputs, conflict));
         } else {
@@ -59,16 +59,17 @@ pub(crate) fn mark_dbs_with_lost_writes(
         }
     }
 
-    let is_explained_by_damaged_replay_base = |mismatch: &UnexplainedDbMismatch| {
+    let has_damaged_base = |mismatch: &UnexplainedDbMismatch| {
         !inputs.facts.for_input(mismatch.older_input).is_some_and(Facts::has_usable_db)
     };
-    unexplained_db_mismatches.retain(|mismatch| !is_explained_by_damaged_replay_base(mismatch));
+    unexplained_db_mismatches.retain(|mismatch| !has_damaged_base(mismatch));
     inputs.unexplained_db_mismatches = unexplained_db_mismatches;
 
     Ok(damaged_inputs)
 }
 
-fn inputs_checkable_by_wal_replay_oldest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
+/// Returns the inputs whose db a WAL replay can check, in the order of their applied indexes.
+fn checkable_inputs(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     // A complete WAL has replaced a db that differs from it.
     let mut checkable = Vec::from_iter(inputs.all_opened().filter(|input| {
         let is_rebuilt_from_wal = input.facts.recovery_methods().first() == Some(&Way::FromWal);
@@ -88,7 +89,9 @@ fn inputs_checkable_by_wal_replay_oldest_first(inputs: &RecoveryInputs<'_>) -> V
     checkable.iter().map(|input| input.index).collect()
 }
 
-fn has_other_member_same_mismatch(
+/// Whether the db of another member differs from its replay in the same keys, leases, users and
+/// roles as that of `input`.
+fn is_mismatch_repeated(
     inputs: &RecoveryInputs<'_>,
     damaged_dbs: &BTreeMap<InputIndex, ReplayConflict>,
     input: InputIndex,
@@ -106,6 +109,7 @@ fn has_other_member_same_mismatch(
     })
 }
 
+/// The state of the search for dbs that have lost writes.
 struct LostWriteSearch<'s> {
     inputs: &'s RecoveryInputs<'s>,
     divergence: Option<&'s DataDivergence>,
@@ -114,6 +118,8 @@ struct LostWriteSearch<'s> {
 }
 
 impl LostWriteSearch<'_> {
+    /// Whether the db of `base` can serve to check `checked_input`. It cannot if it is damaged,
+    /// contradicts its own WAL, or is on the wrong side of a divergence between the two.
     fn is_reliable_replay_base(&self, base: InputIndex, checked_input: InputIndex) -> bool {
         let facts = &self.inputs.facts;
         let agrees_with_own_wal =
@@ -127,6 +133,7 @@ impl LostWriteSearch<'_> {
         })
     }
 
+    /// Copies the unexplained mismatches of `base` for an input whose db matches the replay on it.
     fn mismatches_inherited_from(
         &self,
         base: InputIndex,
@@ -142,7 +149,7 @@ impl LostWriteSearch<'_> {
             .collect()
     }
 
-    /// Replaying the WAL on the db of one of the `replay_bases` should give the data of `input`.
+    /// Replays the WAL on each of the `replay_bases` in turn, until one gives the data of `input`.
     /// After a match, `input` has just the unexplained differences of the db that it matches.
     fn check_db_against_replays(
         &mut self,
@@ -152,7 +159,7 @@ impl LostWriteSearch<'_> {
         let mut unexplained_db_mismatches = Vec::new();
         for base in replay_bases {
             if self.damaged_dbs.contains_key(&input)
-                || unexplained_db_mismatches.len() == MAX_UNEXPLAINED_MISMATCHES_PER_DB
+                || unexplained_db_mismatches.len() == MAX_UNEXPLAINED_MISMATCHES
             {
                 break;
             }
@@ -208,8 +215,8 @@ fn describe_unexplained_mismatch(
     UnexplainedDbMismatch { older_input, newer_input, finding }
 }
 
-/// The db is then only good for salvage: it is not chosen for recovery, and no step starts etcd on
-/// it.
+/// Reports the lost writes of `input`, and marks its db as only good for salvage: it is not chosen
+/// for recovery, and no step starts etcd on it.
 fn mark_db_as_damaged(
     inputs: &mut RecoveryInputs<'_>,
     input: InputIndex,

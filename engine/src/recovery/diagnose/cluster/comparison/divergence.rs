@@ -14,7 +14,7 @@ use super::{
     facts::{EMPTY_STORE_REVISION, Facts, StateFacts},
     history::share_entries,
     inputs::RecoveryInputs,
-    repaired_members::{RepairedMembers, group_dirs_and_snapshots_by_data},
+    repaired_members::{RepairedMembers, group_inputs_by_data},
     snapshot_pair::{ComparedDb, PositionInRaftLog, compare_without_wal},
     snapshot_source::guess_source_member,
     survey::Survey,
@@ -30,14 +30,17 @@ use crate::{
 /// The first leader appends an empty entry and the cluster version.
 const FIRST_LEADER_ENTRIES: usize = 2;
 
-/// What shows which data is right.
+/// The first two pages of a bbolt file are its meta pages.
+const META_PAGE_COUNT: u64 = 2;
+
+/// The evidence that shows which of the diverged members have the correct data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DivergenceEvidence {
-    /// So many voters agree, which is a quorum.
+    /// This number of voters agree, and they form a quorum.
     Quorum(usize),
     /// The WAL contradicts the db of each member outside one group, or of every member.
     Wal,
-    /// Nothing does.
+    /// Nothing shows which data is correct.
     CorrectDataUnknown,
 }
 
@@ -75,7 +78,7 @@ impl DataDivergence {
     ) -> Result<Option<Self>, AgainstError> {
         let mut divergence = Self::between_data_dirs(&inputs.facts, survey, dirs_grouped_by_data);
         if survey.has_single_history() {
-            divergence.add_snapshot_files_to_comparison(inputs, survey)?;
+            divergence.add_snapshot_files(inputs, survey)?;
         }
 
         Ok(divergence.none_if_all_agree())
@@ -112,15 +115,17 @@ impl DataDivergence {
         self.inputs_grouped_by_data.do_inputs_hold_different_data().then_some(self)
     }
 
-    fn add_snapshot_files_to_comparison(
+    /// Groups the inputs again, with the snapshot files that stand for members without a data dir.
+    /// If no data dir names the voters, they are taken from the newest snapshot.
+    fn add_snapshot_files(
         &mut self,
         inputs: &RecoveryInputs<'_>,
         survey: &Survey,
     ) -> Result<(), AgainstError> {
         let has_dirs = self.inputs_grouped_by_data.has_compared_inputs();
-        let mut snapshots = self.find_snapshots_of_members_without_dir(inputs, has_dirs)?;
-        let snapshots_needed_to_compare = if has_dirs { 1 } else { 2 };
-        if snapshots.len() < snapshots_needed_to_compare {
+        let mut snapshots = self.find_member_snapshots(inputs, has_dirs)?;
+        let min_snapshots = if has_dirs { 1 } else { 2 };
+        if snapshots.len() < min_snapshots {
             return Ok(());
         }
 
@@ -136,14 +141,14 @@ impl DataDivergence {
         let mut snapshot_contents = Vec::new();
         for MemberSnapshot { source_member, state, content } in snapshots {
             self.snapshot_file_positions
-                .insert(content.input, infer_position_in_raft_log(inputs, state, &content));
+                .insert(content.input, infer_raft_position(inputs, state, &content));
             if let Some(member) = source_member {
                 self.member_by_input.insert(content.input, member);
             }
             snapshot_contents.push(content);
         }
 
-        self.inputs_grouped_by_data = group_dirs_and_snapshots_by_data(
+        self.inputs_grouped_by_data = group_inputs_by_data(
             inputs,
             &RepairedMembers::none(),
             survey,
@@ -153,9 +158,11 @@ impl DataDivergence {
         Ok(())
     }
 
+    /// Returns the snapshot files that can stand for a member in the comparison.
+    ///
     /// A snapshot is skipped if deltas or a WAL were applied to it, or it comes from a continuous
     /// archive. If there are data dirs, it must also come from a known member that has none.
-    fn find_snapshots_of_members_without_dir<'a>(
+    fn find_member_snapshots<'a>(
         &self,
         inputs: &'a RecoveryInputs<'_>,
         has_dirs: bool,
@@ -187,17 +194,18 @@ impl DataDivergence {
         Ok(snapshots)
     }
 
-    /// Data dirs must be passed before snapshots, and the newer of two data dirs first.
+    /// Compares two inputs of any kind. Data dirs must be passed before snapshots, and the newer of
+    /// two data dirs first.
     fn compare_data(
         &self,
         inputs: &RecoveryInputs<'_>,
-        newer_dir_or_any_snapshot: &Content<'_>,
-        other: &Content<'_>,
+        first: &Content<'_>,
+        second: &Content<'_>,
     ) -> Result<DataComparison, mvcc::Error> {
-        if self.is_snapshot(newer_dir_or_any_snapshot.input) || self.is_snapshot(other.input) {
-            self.compare_with_snapshot(inputs, newer_dir_or_any_snapshot, other)
+        if self.is_snapshot(first.input) || self.is_snapshot(second.input) {
+            self.compare_with_snapshot(inputs, first, second)
         } else {
-            other.compare_with_newer(newer_dir_or_any_snapshot, inputs.progress)
+            second.compare_with_newer(first, inputs.progress)
         }
     }
 
@@ -214,7 +222,7 @@ impl DataDivergence {
     ) -> Result<DataComparison, mvcc::Error> {
         let raft_position_of = |content: &Content<'_>| {
             let state = inputs.facts.for_input(content.input)?.recoverable_state()?;
-            Some(infer_position_in_raft_log(inputs, state, content))
+            Some(infer_raft_position(inputs, state, content))
         };
         let Some(db_position) = raft_position_of(db) else {
             return Ok(DataComparison::Unknown);
@@ -292,11 +300,11 @@ impl DataDivergence {
         let mut voter_ids = BTreeSet::new();
         let mut snapshots_of_unknown_members = 0;
         for &input in group {
-            let may_later_snapshot_be_of_same_member =
+            let is_old_snapshot =
                 self.snapshot_file_positions.get(&input).is_some_and(|snapshot| {
                     newest_snapshot.is_some_and(|newest| !snapshot.is_at_nearby_raft_index(newest))
                 });
-            if may_later_snapshot_be_of_same_member {
+            if is_old_snapshot {
                 continue;
             }
 
@@ -310,12 +318,11 @@ impl DataDivergence {
             }
         }
 
-        let presumed_further_voters = snapshots_of_unknown_members;
-        voter_ids.len() + presumed_further_voters
+        voter_ids.len() + snapshots_of_unknown_members
     }
 
     /// The groups of inputs with equal data that may be correct.
-    fn groups_not_contradicted_by_wal(&self) -> impl Iterator<Item = Vec<InputIndex>> {
+    fn plausible_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
         let groups = self.inputs_grouped_by_data.groups.iter().filter(|group| {
             group.iter().any(|&input| !self.inputs_grouped_by_data.is_contradicted_by_wal(input))
         });
@@ -336,8 +343,7 @@ impl DataDivergence {
             return None;
         }
 
-        self.groups_not_contradicted_by_wal()
-            .find(|group| self.voter_count(group) >= self.quorum_size())
+        self.plausible_groups().find(|group| self.voter_count(group) >= self.quorum_size())
     }
 
     /// Says what shows which of the diverged members hold the correct data: a quorum that agrees,
@@ -347,8 +353,8 @@ impl DataDivergence {
             return DivergenceEvidence::Quorum(self.voter_count(&group));
         }
 
-        let does_wal_identify_wrong_members = self.groups_not_contradicted_by_wal().count() <= 1;
-        if does_wal_identify_wrong_members {
+        let is_decided_by_wal = self.plausible_groups().count() <= 1;
+        if is_decided_by_wal {
             DivergenceEvidence::Wal
         } else {
             DivergenceEvidence::CorrectDataUnknown
@@ -362,7 +368,7 @@ impl DataDivergence {
             return group;
         }
 
-        match Vec::from_iter(self.groups_not_contradicted_by_wal()).as_slice() {
+        match Vec::from_iter(self.plausible_groups()).as_slice() {
             [only_group] => only_group.clone(),
             _ => Vec::new(),
         }
@@ -398,12 +404,10 @@ impl DataDivergence {
         }
 
         let correct_inputs = self.correct_inputs();
-        let would_falsely_appear_to_have_more_writes = |&wrong: &InputIndex| {
-            correct_inputs
-                .iter()
-                .any(|&correct| seems_to_have_applied_entries_twice(facts, wrong, correct))
+        let has_impossible_revision = |&wrong: &InputIndex| {
+            correct_inputs.iter().any(|&correct| seems_applied_twice(facts, wrong, correct))
         };
-        wrong_inputs.retain(would_falsely_appear_to_have_more_writes);
+        wrong_inputs.retain(has_impossible_revision);
 
         wrong_inputs
     }
@@ -440,7 +444,7 @@ impl DataDivergence {
 
         match self.evidence() {
             DivergenceEvidence::CorrectDataUnknown => {
-                seems_to_have_applied_entries_twice(facts, suspect, other_side)
+                seems_applied_twice(facts, suspect, other_side)
             }
             DivergenceEvidence::Quorum(_) | DivergenceEvidence::Wal => {
                 self.wrong_inputs().contains(&suspect)
@@ -476,11 +480,7 @@ fn can_uncommitted_entries_explain(
 /// Whether `suspect` is further ahead of `reference` in revisions than in applied raft entries. An
 /// entry creates at most one revision, so this suggests that it applied entries twice. False if
 /// either db is unreadable.
-fn seems_to_have_applied_entries_twice(
-    facts: &[Facts],
-    suspect: InputIndex,
-    reference: InputIndex,
-) -> bool {
+fn seems_applied_twice(facts: &[Facts], suspect: InputIndex, reference: InputIndex) -> bool {
     let state_of = |input| facts.for_input(input)?.state.as_ref();
     let Some(suspect_state) = state_of(suspect) else { return false };
     let Some(reference_state) = state_of(reference) else { return false };
@@ -497,7 +497,7 @@ fn seems_to_have_applied_entries_twice(
 /// An entry creates at most one revision. So the current revision minus the entries that can have
 /// written is a lower bound for the revision at which the log began, and a bound above 1 suggests a
 /// restore.
-fn infer_position_in_raft_log(
+fn infer_raft_position(
     inputs: &RecoveryInputs<'_>,
     state: &StateFacts,
     content: &Content<'_>,
@@ -521,7 +521,7 @@ fn infer_position_in_raft_log(
     }
 }
 
-/// Every log begins with these entries, which write no key.
+/// Counts the entries with which every log begins, and which write no key.
 fn count_bootstrap_entries(state: &StateFacts) -> u64 {
     let add_member_entries = state.members.len();
     let publish_client_urls_entries =
@@ -530,10 +530,9 @@ fn count_bootstrap_entries(state: &StateFacts) -> u64 {
     (add_member_entries + publish_client_urls_entries + FIRST_LEADER_ENTRIES) as u64
 }
 
+/// Whether the db of `input` uses every page after its meta pages. False if that is unknown.
 fn has_no_free_page(inputs: &RecoveryInputs<'_>, input: InputIndex) -> bool {
     let examined = inputs.examined.for_input(input);
     let used_pages = examined.and_then(|input| input.verification.as_ref()?.used_pages.as_ref());
-    let meta_page_count = 2;
-
-    used_pages.is_some_and(|pages| pages.gaps().all(|gap| gap.end <= meta_page_count))
+    used_pages.is_some_and(|pages| pages.gaps().all(|gap| gap.end <= META_PAGE_COUNT))
 }

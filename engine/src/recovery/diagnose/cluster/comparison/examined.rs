@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     facts::Facts,
-    log_facts::infer_etcd_release_from_wal,
+    log_facts::infer_wal_release,
     read_facts::{RaftFacts, read_raft_facts, read_state_facts},
 };
 use crate::{
@@ -85,7 +85,7 @@ impl Examined {
             return None;
         }
 
-        Some(infer_etcd_release_from_wal(&log).to_string())
+        Some(infer_wal_release(&log).to_string())
     }
 
     /// Returns the members according to the WAL, both at its end and before its last membership
@@ -160,6 +160,8 @@ struct InitialDiagnosis {
 }
 
 impl InputExaminer<'_> {
+    /// Verifies the db, diagnoses the input, and collects the facts about its raft log and its
+    /// state.
     fn examine(&self) -> Result<ExaminationResult, AgainstError> {
         let Self { path, opened, options, progress, .. } = *self;
         let is_data_dir = opened.located().member.is_some();
@@ -202,7 +204,7 @@ impl InputExaminer<'_> {
             .map(|store| read_state_facts(store, opened, live_keys, &revision_times))
             .transpose()?;
 
-        let unused_files_with_extra_data = unused_files.into_iter().filter(|file| file.is_needed);
+        let needed_files = unused_files.into_iter().filter(|file| file.is_needed);
         let mut facts = Facts {
             is_backup_file: member_files.is_none(),
             member: wal_metadata.map(|metadata| MemberId(metadata.node_id())),
@@ -211,13 +213,13 @@ impl InputExaminer<'_> {
             wal_dir: member_files.map(|files| files.wal_dir.clone()),
             given_wal_dir: member_files.and(options.wal_dir.clone()),
             state,
-            strays: unused_files_with_extra_data.collect(),
+            strays: needed_files.collect(),
             running: is_running,
             modified: member_files.and_then(last_modified_seconds),
             ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
-        if let Some(files) = files_to_move_if_etcd_can_start_with_all_data(opened, &facts) {
-            facts.mark_able_to_start_after_moving(files);
+        if let Some(files) = files_blocking_start(opened, &facts) {
+            facts.mark_startable(files);
         }
 
         Ok(ExaminationResult { facts, verification, revision_times })
@@ -227,6 +229,8 @@ impl InputExaminer<'_> {
         Ok(verify(&self.opened.image(), Limits::default(), self.progress)?)
     }
 
+    /// Diagnoses a member from its db, its WAL and the other files in its data dir. If revision
+    /// times are wanted, they are read while the db is compared with the WAL.
     fn diagnose_data_dir(
         &self,
         files: &MemberFiles,
@@ -236,7 +240,7 @@ impl InputExaminer<'_> {
         let Self { opened, options, progress, .. } = *self;
         let is_running_if_known = datadir::is_running(files)
             .map(|is_locked| is_locked && datadir::non_etcd_process_locking_db(files).is_none());
-        let dbs_received_from_leader = opened.received(options.access, progress)?;
+        let received_dbs = opened.received(options.access, progress)?;
         let mut unused_files = opened.strays(options.access)?;
 
         // Each of the two has steps that use only one core.
@@ -257,15 +261,15 @@ impl InputExaminer<'_> {
             store,
             running: is_running_if_known,
             wal_comparison: wal_comparison.as_ref(),
-            received_dbs: &dbs_received_from_leader,
+            received_dbs: &received_dbs,
             unused_files: &unused_files,
         };
         let diagnosis = diagnose_without_listing_leftover_files(&evidence).map_err(Error::from)?;
 
         // For an empty member, the diagnosis uses the received db.
-        let does_diagnosis_cover_received_dbs = diagnosis.verdict == Verdict::Empty;
-        if !does_diagnosis_cover_received_dbs {
-            let newer_dbs = dbs_received_from_leader.iter().filter(|db| db.is_newer);
+        let covers_received_dbs = diagnosis.verdict == Verdict::Empty;
+        if !covers_received_dbs {
+            let newer_dbs = received_dbs.iter().filter(|db| db.is_newer);
             unused_files.extend(newer_dbs.filter_map(ReceivedDb::as_unused_file));
         }
 
@@ -277,6 +281,8 @@ impl InputExaminer<'_> {
         })
     }
 
+    /// Diagnoses a snapshot file or a lone db. A member's db whose WAL was not read gets a warning,
+    /// because that WAL may have later writes.
     fn diagnose_file(
         &self,
         store: Option<&Store<'_>>,
@@ -293,13 +299,7 @@ impl InputExaminer<'_> {
         if verification.is_usable() {
             let recovery_method = match self.opened.member_files() {
                 Some(files) if is_wal_replayed => {
-                    let applies_own_wal_first = false;
-                    let last_index_to_replay = None;
-                    Way::LogOf {
-                        wal_dir: files.wal_dir.clone(),
-                        after_own: applies_own_wal_first,
-                        to: last_index_to_replay,
-                    }
+                    Way::LogOf { wal_dir: files.wal_dir.clone(), after_own: false, to: None }
                 }
                 _ => Way::Plain,
             };
@@ -319,7 +319,7 @@ impl InputExaminer<'_> {
                  contain later writes",
                 data_dir.display()
             );
-            worsen_verdict_to_at_least(&mut diagnosis, Verdict::RecoverableWithLoss);
+            worsen_verdict(&mut diagnosis, Verdict::RecoverableWithLoss);
             diagnosis.findings.push(Finding::warning(Code::WalMissing, Place::File, message));
         }
 
@@ -327,7 +327,8 @@ impl InputExaminer<'_> {
     }
 }
 
-pub(super) fn worsen_verdict_to_at_least(diagnosis: &mut Diagnosis, verdict: Verdict) {
+/// Sets the verdict to `verdict`, unless it is already worse.
+pub(super) fn worsen_verdict(diagnosis: &mut Diagnosis, verdict: Verdict) {
     diagnosis.verdict = diagnosis.verdict.max(verdict);
 }
 
@@ -344,6 +345,8 @@ fn diagnose_unopenable_db(opened: &Opened) -> Diagnosis {
     salvage_only_diagnosis(findings)
 }
 
+/// Adds what was noticed while the input was opened: damage to a compressed file, an earlier
+/// salvage, redaction, or lost delta snapshots.
 fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
     if let Some(decompressed) = opened.unpacked() {
         let has_lost_pages = decompressed.checked.has_loss;
@@ -364,15 +367,13 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 
     let has_lost_delta_snapshots = opened.highest_revision_lost_from_backup.is_some();
     if has_lost_delta_snapshots {
-        worsen_verdict_to_at_least(diagnosis, Verdict::RecoverableWithLoss);
+        worsen_verdict(diagnosis, Verdict::RecoverableWithLoss);
     }
 }
 
-/// Returns `None` if no server can start on this input with all of its data.
-fn files_to_move_if_etcd_can_start_with_all_data(
-    opened: &Opened,
-    facts: &Facts,
-) -> Option<Vec<PathBuf>> {
+/// Returns the files to move away before etcd starts on this input, or `None` if no server can
+/// start on it with all of its data.
+fn files_blocking_start(opened: &Opened, facts: &Facts) -> Option<Vec<PathBuf>> {
     let has_all_data = facts.verdict()? <= Verdict::Recoverable;
     if !has_all_data || has_renamed_member_or_wal_dir(opened) {
         return None;

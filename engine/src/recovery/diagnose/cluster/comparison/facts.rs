@@ -97,13 +97,12 @@ pub struct Facts {
 }
 
 impl Facts {
-    pub(super) fn with_only_diagnosis(
-        path: &Path,
-        diagnosis_or_open_error: Result<Diagnosis, String>,
-    ) -> Self {
+    /// Creates facts that have only the path and its diagnosis, or the reason why it could not be
+    /// opened.
+    pub(super) fn with_only_diagnosis(path: &Path, diagnosis: Result<Diagnosis, String>) -> Self {
         Self {
             path: path.to_path_buf(),
-            diagnosis: diagnosis_or_open_error,
+            diagnosis,
             is_backup_file: false,
             member: None,
             cluster: None,
@@ -158,7 +157,7 @@ impl Facts {
         self.findings().iter().any(|finding| finding.code == code)
     }
 
-    /// Unlike `log`, this is `None` if all facts come from the db.
+    /// Returns the facts about the WAL. Unlike `log`, this is `None` if all facts come from the db.
     pub(super) fn wal_facts(&self) -> Option<&LogFacts> {
         self.log.as_ref().filter(|log| !log.is_wal_missing)
     }
@@ -167,11 +166,13 @@ impl Facts {
         self.log.as_ref().is_some_and(|log| log.is_intact)
     }
 
+    /// Whether etcd can start on this dir with all of its data, possibly after files are moved
+    /// away.
     pub(super) fn can_server_start(&self) -> bool {
         self.files_to_move_before_start.is_some()
     }
 
-    pub(super) fn mark_able_to_start_after_moving(&mut self, files: Vec<PathBuf>) {
+    pub(super) fn mark_startable(&mut self, files: Vec<PathBuf>) {
         self.files_to_move_before_start = Some(files);
     }
 
@@ -183,6 +184,7 @@ impl Facts {
         self.member.is_some_and(|member| conf.has_voter(member))
     }
 
+    /// Whether this is a recoverable data dir to which at least one key was ever written.
     pub(crate) fn is_member_with_data(&self) -> bool {
         !self.is_backup_file && self.recoverable_state().is_some_and(StateFacts::has_stored_keys)
     }
@@ -275,6 +277,7 @@ impl Facts {
         (!member.name.is_empty()).then_some(member.name.as_str())
     }
 
+    /// Returns the highest raft index that this input's own files prove to be committed.
     pub(crate) fn proven_commit_index(&self) -> Option<u64> {
         Some(self.log.as_ref()?.committed(self.member))
     }
@@ -287,6 +290,7 @@ impl Facts {
         self.diagnosis.as_ref().err().map(String::as_str)
     }
 
+    /// Whether the best way to recover this input is to use its files as they are.
     pub(crate) fn is_recovered_from_own_db_and_wal(&self) -> bool {
         self.recovery_methods().first() == Some(&Way::Plain)
     }

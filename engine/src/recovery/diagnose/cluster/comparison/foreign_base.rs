@@ -24,13 +24,10 @@ impl Survey {
         }
 
         let wal_inputs = self.wals_ahead_of(facts, baseline.member);
-        wal_inputs
-            .into_iter()
-            .flat_map(|wal_input| pair_wal_with_other_dbs(facts, wal_input))
-            .collect()
+        wal_inputs.into_iter().flat_map(|wal_input| pair_with_dbs(facts, wal_input)).collect()
     }
 
-    /// The best WAL comes first.
+    /// Returns the inputs whose WAL ranks above what `member` can recover, the best first.
     fn wals_ahead_of(&self, facts: &[Facts], member: Option<InputIndex>) -> Vec<InputIndex> {
         let member_rank = member.and_then(|input| {
             let last_applied = facts.for_input(input)?.last_recoverable_entry()?;
@@ -59,7 +56,7 @@ impl Survey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ReplayStart {
     /// A member's db with its own log applied.
-    DbWithItsOwnWalApplied { applied_index: u64 },
+    DbWithOwnWal { applied_index: u64 },
     /// A snapshot file or a db.
     DbAlone { applied_index: u64 },
 }
@@ -85,8 +82,7 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
 
     let can_replay_from = |applied_index: u64| {
         wal_continues_from(applied_index)
-            && relate(wal_input, db_input)
-                .is_some_and(|logs| logs.is_one_history_agreeing_up_to(applied_index))
+            && relate(wal_input, db_input).is_some_and(|logs| logs.agrees_up_to(applied_index))
     };
     if let Some(log) = &db_input.log
         && can_replay_from(log.db.index)
@@ -96,16 +92,17 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
 
     let applied_index = db_input.last_recoverable_entry()?.index;
     (db_input.is_recovered_from_own_db_and_wal() && can_replay_from(applied_index))
-        .then_some(ReplayStart::DbWithItsOwnWalApplied { applied_index })
+        .then_some(ReplayStart::DbWithOwnWal { applied_index })
 }
 
+/// A db on which another input's WAL can be replayed.
 struct ReplayBase {
     db_input: InputIndex,
     start: ReplayStart,
 }
 
-/// The best db comes first.
-fn pair_wal_with_other_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> {
+/// Pairs the WAL of `wal_input` with each db of another input that it can continue, the best first.
+fn pair_with_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> {
     let Some(wal_facts) = facts.for_input(wal_input) else { return Vec::new() };
 
     let mut bases = Vec::new();
@@ -122,7 +119,7 @@ fn pair_wal_with_other_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> 
     let to_pair = |base: &ReplayBase| Pair {
         wal_input,
         db_input: base.db_input,
-        applies_own_wal_first: matches!(base.start, ReplayStart::DbWithItsOwnWalApplied { .. }),
+        applies_own_wal_first: matches!(base.start, ReplayStart::DbWithOwnWal { .. }),
     };
     bases.iter().map(to_pair).collect()
 }

@@ -10,12 +10,12 @@ use crate::{
     recovery::ledger::{LedgerLine, UnchosenBackupFile},
 };
 
-/// What no file shows.
+/// The caller's options for a recovery, and the facts that no input file shows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecoverySettings {
     /// How to read files.
     pub read_options: Options,
-    /// The bump of the restore that created the members' logs.
+    /// The revision bump of the restore that created the members' logs.
     pub restored_with_bump: Option<u64>,
     /// The quota of the new cluster's servers.
     pub quota_bytes: Option<u64>,
@@ -53,16 +53,17 @@ pub(crate) struct GivenPath {
 pub(crate) struct RestoreSource {
     /// Whether their cluster id shows that it did.
     pub is_proven: bool,
-    /// The bump, if the id shows that too.
+    /// The revision bump, if the id shows that too.
     pub bump: Option<u64>,
-    /// What it has of its own inputs.
+    /// For each part of the inputs from which this state was built, whether the state contains it.
     pub ledger: Vec<LedgerLine>,
     /// The highest revision in those inputs.
     pub highest_revision: i64,
 }
 
 impl RecoverySettings {
-    /// The result is empty unless an input was rebuilt by repeating an earlier recovery.
+    /// Returns the ledger's reports on the earlier recovery. The result is empty unless an input
+    /// was rebuilt by repeating such a recovery.
     pub(crate) fn reports_of_earlier_recovery(&self) -> &[LedgerLine] {
         self.earlier_recovery.as_ref().map_or(&[], |source| &source.ledger)
     }

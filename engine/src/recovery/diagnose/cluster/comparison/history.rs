@@ -31,7 +31,7 @@ impl Relation {
     }
 
     /// Whether the logs have one history, and no known difference at or below `raft_index`.
-    pub(super) fn is_one_history_agreeing_up_to(self, raft_index: u64) -> bool {
+    pub(super) fn agrees_up_to(self, raft_index: u64) -> bool {
         match self {
             Self::Same { differ_from: first_differing_index, .. } => {
                 first_differing_index.is_none_or(|index| index > raft_index)
@@ -61,12 +61,12 @@ pub fn relate(a: &Facts, b: &Facts) -> Option<Relation> {
     if let Some(split_index) = find_split_index(log_a, log_b, common_commit_index) {
         return Some(Relation::Split { at: Some(split_index) });
     }
-    if !may_begin_with_same_bootstrap_or_restore(log_a, log_b) {
+    if !may_share_beginning(log_a, log_b) {
         return Some(split_at_unknown_index);
     }
 
     if !overlapping_indexes(log_a, log_b).is_empty() {
-        Some(find_agreement_within_one_history(log_a, log_b, common_commit_index))
+        Some(find_agreement(log_a, log_b, common_commit_index))
     } else if revisions_fit_one_history(a, b) {
         // The entries that the longer log has dropped were committed, and so are those that the
         // shorter one knows to be committed.
@@ -81,11 +81,7 @@ pub(super) fn relate_inputs(facts: &[Facts], a: InputIndex, b: InputIndex) -> Op
 }
 
 /// Finds how far two logs of one history agree.
-fn find_agreement_within_one_history(
-    a: &LogFacts,
-    b: &LogFacts,
-    common_commit_index: u64,
-) -> Relation {
+fn find_agreement(a: &LogFacts, b: &LogFacts, common_commit_index: u64) -> Relation {
     let overlap = overlapping_indexes(a, b);
     let indexes = indexes_to_compare(a, b);
 
@@ -100,16 +96,13 @@ fn find_agreement_within_one_history(
     }
 
     if indexes.iter().any(|&index| terms_differ(a, b, index)) {
-        let start_of_conflicting_uncommitted_tail = Some(*overlap.start());
-        return Relation::Same {
-            to: common_commit_index,
-            differ_from: start_of_conflicting_uncommitted_tail,
-        };
+        // The logs overlap only in their conflicting uncommitted tails.
+        return Relation::Same { to: common_commit_index, differ_from: Some(*overlap.start()) };
     }
 
-    // A db of 3.4 does not contain the term, and there is nothing else to compare.
-    let assumed_last_agreeing_index = *overlap.end();
-    Relation::same_history_up_to(assumed_last_agreeing_index)
+    // A db of 3.4 does not contain the term, and there is nothing else to compare. So the logs are
+    // assumed to agree.
+    Relation::same_history_up_to(*overlap.end())
 }
 
 /// Whether both logs have an entry with the same index and term. By raft's log matching, they then
@@ -118,6 +111,7 @@ pub fn share_entries(a: &LogFacts, b: &LogFacts) -> bool {
     indexes_to_compare(a, b).into_iter().any(|index| terms_agree(a, b, index))
 }
 
+/// Returns the raft indexes that both logs cover, including entries that only a db still has.
 fn overlapping_indexes(a: &LogFacts, b: &LogFacts) -> RangeInclusive<u64> {
     let first_common_index = a.first_comparable_index().max(b.first_comparable_index());
     let last_common_index =
@@ -183,9 +177,9 @@ fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64
             }
 
             // A leader never appends two entries at the same index.
-            if let Some(entry_hash_a) = a.mark(index)
-                && let Some(entry_hash_b) = b.mark(index)
-                && entry_hash_a != entry_hash_b
+            if let Some(mark_a) = a.mark(index)
+                && let Some(mark_b) = b.mark(index)
+                && mark_a != mark_b
             {
                 return Some(index);
             }
@@ -197,13 +191,14 @@ fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64
 
 /// Whether both logs can have the same beginning. A restore starts a new log, so they cannot if
 /// both reach back to entry 1 and disagree on whether, or at which index, a restore created them.
-fn may_begin_with_same_bootstrap_or_restore(a: &LogFacts, b: &LogFacts) -> bool {
+fn may_share_beginning(a: &LogFacts, b: &LogFacts) -> bool {
     let both_begin_at_first_entry = a.is_complete() && b.is_complete();
     let have_same_restore_index = a.restored == b.restored;
     !both_begin_at_first_entry || have_same_restore_index
 }
 
-/// Member ids are unique to a cluster. False if either membership is unknown.
+/// Whether the two have no member in common, and so are different clusters: member ids are unique
+/// to a cluster. False if either membership is unknown.
 fn have_disjoint_members(a: &Conf, b: &Conf) -> bool {
     let ids_a = a.sorted_member_ids();
     let ids_b = b.sorted_member_ids();
@@ -232,6 +227,7 @@ struct CommitPoint {
     revision: i64,
 }
 
+/// Returns the raft index and revision of the last applied entry that is known to be committed.
 fn last_commit(input: &Facts) -> Option<CommitPoint> {
     let state = input.state.as_ref()?;
     Some(CommitPoint {

@@ -1,8 +1,7 @@
-//! The examined inputs together.
+//! Holds all examined inputs of a recovery, and fills in what they show about each other.
 
 use super::{
-    examined::Examined, facts::Facts, given::RecoverySettings,
-    salvaged::treat_salvaged_inputs_as_damaged,
+    examined::Examined, facts::Facts, given::RecoverySettings, salvaged::demote_salvaged_inputs,
 };
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -28,6 +27,7 @@ pub(crate) struct RecoveryInputs<'i> {
     pub unexplained_db_mismatches: Vec<UnexplainedDbMismatch>,
 }
 
+/// An input that could be opened, with its facts.
 #[derive(Clone, Copy)]
 pub(crate) struct OpenedInput<'f, 'i> {
     pub index: InputIndex,
@@ -50,7 +50,7 @@ impl<'i> RecoveryInputs<'i> {
         progress: &'i dyn Progress,
     ) -> Self {
         let mut facts: Vec<Facts> = examined.iter().map(|input| input.facts.clone()).collect();
-        treat_salvaged_inputs_as_damaged(&mut facts, examined);
+        demote_salvaged_inputs(&mut facts, examined);
         infer_missing_ids(&mut facts);
 
         Self {
@@ -98,16 +98,18 @@ impl<'i> RecoveryInputs<'i> {
         copies
     }
 
+    /// Converts the inputs for the ledger, which checks the recovered data for lost writes. A db
+    /// does not count as intact there if a WAL contradicts it, or if it is a partial salvage that
+    /// counts as damaged.
     pub fn to_loss_check_inputs(&self) -> Vec<ledger::RecoveryInput<'i>> {
         let mut ledger_inputs = Vec::new();
         for (input, examined) in self.examined.with_input_indexes() {
             let Examined { opened, facts, verification, .. } = examined;
 
-            let facts_after_comparing_inputs = self.facts.for_input(input);
-            let is_contradicted_by_wal =
-                facts_after_comparing_inputs.is_some_and(Facts::db_contradicts_wal);
-            let counts_as_damaged = facts_after_comparing_inputs
-                .is_some_and(|it| it.is_partial_salvage() && !it.has_usable_db());
+            let compared_facts = self.facts.for_input(input);
+            let is_contradicted_by_wal = compared_facts.is_some_and(Facts::db_contradicts_wal);
+            let counts_as_damaged =
+                compared_facts.is_some_and(|it| it.is_partial_salvage() && !it.has_usable_db());
             let has_intact_db =
                 facts.has_usable_db() && !is_contradicted_by_wal && !counts_as_damaged;
             let is_intact_and_empty =
@@ -156,10 +158,12 @@ pub(crate) fn open_key_space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Er
     KeySpace::open(&Store::new(db)).map(Some)
 }
 
+/// Creates the finding for damage that the inputs do not suffice to resolve.
 pub(crate) fn unresolved_damage_finding(message: String) -> Finding {
     Finding::damage(Code::NotSettled, Place::File, message)
 }
 
+/// A cluster whose id some input has, with the ids of its members.
 struct KnownCluster {
     id: ClusterId,
     member_ids: Vec<u64>,
@@ -175,7 +179,8 @@ impl KnownCluster {
     }
 }
 
-fn exclude_as_db_of_unknown_cluster(dir: &mut Facts) {
+/// Excludes `dir` from all comparisons, because its db belongs to none of the known clusters.
+fn exclude_foreign_db(dir: &mut Facts) {
     dir.is_of_other_cluster = true;
     dir.log = None;
     dir.state = None;
@@ -201,7 +206,7 @@ fn infer_missing_ids(facts: &mut [Facts]) {
                 dir.cluster = Some(cluster.id);
                 matched_dirs.push(dir);
             }
-            None => exclude_as_db_of_unknown_cluster(dir),
+            None => exclude_foreign_db(dir),
         }
     }
 

@@ -37,10 +37,8 @@ impl Parting {
     }
 }
 
-pub(super) fn group_by_cluster_and_history(
-    facts: &[Facts],
-    keyspace_comparison: &Contents,
-) -> Kinship {
+/// Groups the inputs by cluster id or, if they have at most one id, by raft history.
+pub(super) fn find_kinship(facts: &[Facts], contents: &Contents) -> Kinship {
     let mut inputs_by_cluster: BTreeMap<ClusterId, Vec<InputIndex>> = BTreeMap::new();
     for (input_index, input) in facts.with_input_indexes() {
         if let Some(cluster) = input.cluster {
@@ -48,7 +46,7 @@ pub(super) fn group_by_cluster_and_history(
         }
     }
     if inputs_by_cluster.len() <= 1 {
-        return group_by_raft_history(facts, keyspace_comparison);
+        return group_by_raft_history(facts, contents);
     }
 
     // Keep the order of the paths.
@@ -57,8 +55,9 @@ pub(super) fn group_by_cluster_and_history(
     Kinship::Clusters(clusters)
 }
 
-/// Each input joins the first group from which it has not split, or starts a new one.
-fn group_by_raft_history(facts: &[Facts], keyspace_comparison: &Contents) -> Kinship {
+/// Groups the inputs of one cluster by history. Each input joins the first group from which it has
+/// not split, or starts a new one.
+fn group_by_raft_history(facts: &[Facts], contents: &Contents) -> Kinship {
     let mut groups: Vec<Vec<InputIndex>> = Vec::new();
     let mut splits = Vec::new();
 
@@ -70,9 +69,7 @@ fn group_by_raft_history(facts: &[Facts], keyspace_comparison: &Contents) -> Kin
 
         let mut splits_of_input = Vec::new();
         for group in &mut groups {
-            let Some(split) =
-                find_history_split_from_group(facts, keyspace_comparison, group, input)
-            else {
+            let Some(split) = find_split_from_group(facts, contents, group, input) else {
                 group.push(input);
                 continue 'inputs;
             };
@@ -87,45 +84,43 @@ fn group_by_raft_history(facts: &[Facts], keyspace_comparison: &Contents) -> Kin
         return Kinship::One;
     }
 
-    add_inputs_to_every_compatible_history(facts, keyspace_comparison, &mut groups);
+    add_compatible_inputs(facts, contents, &mut groups);
     Kinship::from_histories(&groups, splits)
 }
 
-/// A log that ends before a split belongs to both sides.
-fn add_inputs_to_every_compatible_history(
-    facts: &[Facts],
-    keyspace_comparison: &Contents,
-    histories: &mut [Vec<InputIndex>],
-) {
+/// Adds each input to every history from which it has not split, because a log that ends before a
+/// split belongs to both sides.
+fn add_compatible_inputs(facts: &[Facts], contents: &Contents, histories: &mut [Vec<InputIndex>]) {
     let all_inputs = histories.concat();
     for history in histories {
         let mut additions = all_inputs.clone();
         additions.retain(|&input| {
             !history.contains(&input)
-                && find_history_split_from_group(facts, keyspace_comparison, history, input)
-                    .is_none()
+                && find_split_from_group(facts, contents, history, input).is_none()
         });
         history.extend(additions);
         history.stable_sort();
     }
 }
 
-fn find_history_split_from_group(
+/// Returns the split between `input` and the first input of `group` from which it has split.
+fn find_split_from_group(
     facts: &[Facts],
-    keyspace_comparison: &Contents,
+    contents: &Contents,
     group: &[InputIndex],
     input: InputIndex,
 ) -> Option<Parting> {
-    group.iter().find_map(|&grouped_input| {
-        find_history_split(facts, keyspace_comparison, grouped_input, input)
-    })
+    group
+        .iter()
+        .find_map(|&grouped_input| find_history_split(facts, contents, grouped_input, input))
 }
 
-/// Either the logs show the split, or they share no entry and the data differs by more than one
-/// damaged value. In that case the raft index of the split is unknown.
+/// Returns the split between two inputs, if they have different histories. Either the logs show it,
+/// or they share no entry and the data differs by more than one damaged value. In that case the
+/// raft index of the split is unknown.
 fn find_history_split(
     facts: &[Facts],
-    keyspace_comparison: &Contents,
+    contents: &Contents,
     input_a: InputIndex,
     input_b: InputIndex,
 ) -> Option<Parting> {
@@ -137,8 +132,8 @@ fn find_history_split(
         return Some(Parting::between(input_a, input_b, split_index));
     }
 
-    let difference = keyspace_comparison.difference_between(input_a, input_b)?;
-    let do_logs_prove_one_history = || share_entries(log_a, log_b);
-    let data_shows_split = !difference.may_be_damage() && !do_logs_prove_one_history();
+    let difference = contents.difference_between(input_a, input_b)?;
+    let logs_share_entries = || share_entries(log_a, log_b);
+    let data_shows_split = !difference.may_be_damage() && !logs_share_entries();
     data_shows_split.then(|| Parting::between(input_a, input_b, Parting::UNKNOWN_RAFT_INDEX))
 }

@@ -1,4 +1,4 @@
-//! What the settings of one node say, for commands that run as they are printed.
+//! The settings of one node, which let the suggested commands run exactly as they are printed.
 
 use std::path::PathBuf;
 

@@ -34,7 +34,7 @@ pub struct Position {
     pub index: u64,
 }
 
-/// The properties of an entry that are compared.
+/// The fingerprint of a raft entry, by which the logs of different members are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Mark {
     /// Its term.
@@ -44,7 +44,7 @@ pub struct Mark {
     pub digest: u64,
 }
 
-/// Voters and learners.
+/// A raft configuration: the voters and the learners of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Conf {
     /// Ids of the voting members, ascending.
@@ -114,22 +114,20 @@ struct AttributePublication {
 }
 
 impl Proposer {
-    /// A starting etcd publishes its attributes, and serves clients only once it has applied that
-    /// entry. A later request (one with a higher id) therefore proves that the member had applied
-    /// the publication.
+    /// Notes an entry that this member proposed. A starting etcd publishes its attributes, and
+    /// serves clients only once it has applied that entry. A later request (one with a higher id)
+    /// therefore proves that the member had applied the publication.
     fn record_proposal(&mut self, raft_index: u64, request_origin: RequestOrigin) {
-        let publishes_member_attributes = request_origin.publishes;
         let request_id = request_origin.request_id;
-        if publishes_member_attributes {
+        if request_origin.publishes {
             self.last_publication = Some(AttributePublication { raft_index, request_id });
             return;
         }
 
         let Some(publication) = self.last_publication else { return };
-        let has_served_client_since_publication = request_id > publication.request_id;
-        if has_served_client_since_publication {
-            let min_applied_index = publication.raft_index;
-            self.applied = min_applied_index;
+        let has_served_client = request_id > publication.request_id;
+        if has_served_client {
+            self.applied = publication.raft_index;
         }
     }
 }
@@ -190,7 +188,7 @@ impl LogFacts {
         let EffectiveEntries { first_index, entries } =
             effective_entries(&log.entries, snapshot_position);
         let membership = replay_membership_changes(log, &raft_snapshot, &entries);
-        let (entry_terms_and_hashes, request_origins): (Vec<_>, Vec<_>) =
+        let (marks, request_origins): (Vec<_>, Vec<_>) =
             parallel::map(&entries, |logged| (hash_entry(logged), request_origin_of(logged)))
                 .into_iter()
                 .unzip();
@@ -198,23 +196,22 @@ impl LogFacts {
         let is_damaged = matches!(log.end, LogEnd::Damaged(..)) || log.is_rejoined;
         let has_first_segment = log.segments.first().is_some_and(|segment| segment.sequence == 0);
         let has_records_after_gap = log.behind.as_ref().is_some();
-        let covers_whole_life_of_member =
-            has_first_segment && !has_records_after_gap && !is_damaged;
+        let has_all_records = has_first_segment && !has_records_after_gap && !is_damaged;
         let commit_index_in_wal = log.hard_state.commit().max(snapshot_position.index);
         let mut facts = Self {
             start: snapshot_position,
             first: first_index,
-            marks: entry_terms_and_hashes,
+            marks,
             db: last_db_entry,
             conf: membership.final_conf,
             last_membership_change: membership.last_change,
             votes: log.votes.clone(),
             forced: membership.last_forced_removal_index,
-            has_all_records: covers_whole_life_of_member,
+            has_all_records,
             proposers: collect_proposers(&entries, request_origins),
             ..Self::default()
         };
-        facts.advance_startup_membership_to(commit_index_in_wal);
+        facts.advance_startup_index(commit_index_in_wal);
 
         let commit_index = commit_index_in_wal.max(last_db_entry.index);
         facts.term = log.hard_state.term().max(facts.last_entry_in_wal_or_db().term);
@@ -222,15 +219,13 @@ impl LogFacts {
 
         let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.covers_entries_lost_from(log))
             || commit_index > facts.last().index;
-        let is_intact_since_raft_snapshot =
-            !is_damaged && !facts.lacks_beginning() && !has_lost_end;
-        facts.is_intact = is_intact_since_raft_snapshot;
+        facts.is_intact = !is_damaged && !facts.lacks_beginning() && !has_lost_end;
 
         facts
     }
 
     /// Records that a starting server knows the membership changes up to this entry.
-    pub(super) fn advance_startup_membership_to(&mut self, raft_index: u64) {
+    pub(super) fn advance_startup_index(&mut self, raft_index: u64) {
         self.starts_at = self.starts_at.max(raft_index);
     }
 
@@ -318,10 +313,8 @@ impl LogFacts {
     /// Returns the term and the hash of the entry at raft `index`, or `None` if the WAL does not
     /// contain that entry.
     pub fn mark(&self, index: u64) -> Option<Mark> {
-        let first_entry_index = self.first;
-        let entry_terms_and_hashes = &self.marks;
-        let offset = usize::try_from(index.checked_sub(first_entry_index)?).ok()?;
-        entry_terms_and_hashes.get(offset).copied()
+        let offset = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        self.marks.get(offset).copied()
     }
 
     /// The term of the entry at `index`, if it is known.
@@ -347,6 +340,7 @@ impl LogFacts {
         (is_between_wal_and_db && min_term <= max_term).then_some((min_term, max_term))
     }
 
+    /// Returns the term that a WAL entry, the raft snapshot or the db records for `index`.
     fn recorded_term_at(&self, index: u64) -> Option<u64> {
         if let Some(wal_entry) = self.mark(index) {
             return Some(wal_entry.term);
@@ -402,7 +396,7 @@ impl LogFacts {
     }
 
     /// Returns the highest raft index that the files of `member` prove to be committed. This is
-    /// normally the recorded commit index, `self.recorded_commit_index`. A sole voter is its own majority, so all
+    /// normally `recorded_commit_index`. A sole voter is its own majority, so all
     /// entries of its WAL count if that is undamaged. A membership change that may be uncommitted
     /// is ignored in deciding who votes.
     pub fn committed(&self, member: Option<MemberId>) -> u64 {
@@ -433,6 +427,7 @@ pub(super) struct RaftVote {
     pub candidate: MemberId,
 }
 
+/// The consecutive entries of a WAL that raft would see; see [`effective_entries`].
 struct EffectiveEntries<'l, 'a> {
     first_index: u64,
     entries: Vec<&'l LoggedEntry<'a>>,
@@ -474,23 +469,27 @@ fn effective_entries<'l, 'a>(
     EffectiveEntries { first_index, entries }
 }
 
+/// The result of applying the membership changes of a log.
 struct MembershipHistory {
     final_conf: Conf,
     last_change: Option<LastChange>,
     last_forced_removal_index: Option<u64>,
 }
 
-pub(super) fn infer_etcd_release_from_wal(wal: &Log<'_>) -> Line {
+/// Infers the etcd release that wrote `wal`, without help from a db.
+pub(super) fn infer_wal_release(wal: &Log<'_>) -> Line {
     let no_db_metadata = MetaRecords::default();
     Line::detect(&no_db_metadata, wal)
 }
 
+/// Applies the membership changes after `raft_snapshot` to the membership of that snapshot. The
+/// last change is only reported if it changed the voters or learners.
 fn replay_membership_changes(
     log: &Log<'_>,
     raft_snapshot: &Start<'_>,
     entries: &[&LoggedEntry<'_>],
 ) -> MembershipHistory {
-    let etcd_release = LazyCell::new(|| infer_etcd_release_from_wal(log));
+    let etcd_release = LazyCell::new(|| infer_wal_release(log));
     let mut membership = Membership::default();
     membership.begin_without_owner(&raft_snapshot.conf);
     if let Some(v2_store) = raft_snapshot.v2_store {
@@ -523,6 +522,8 @@ fn replay_membership_changes(
     MembershipHistory { final_conf, last_change, last_forced_removal_index }
 }
 
+/// Groups the requests by the member that proposed them. `request_origins` has one item for each of
+/// the `entries`.
 fn collect_proposers(
     entries: &[&LoggedEntry<'_>],
     request_origins: Vec<Option<RequestOrigin>>,
@@ -531,8 +532,8 @@ fn collect_proposers(
     for (LoggedEntry { entry, .. }, request_origin) in entries.iter().zip(request_origins) {
         let Some(request_origin) = request_origin else { continue };
         let new_proposer = || Proposer { term: entry.term, ..Proposer::default() };
-        let low_bits_of_member_id = request_origin.member_id_low_bits;
-        let proposer = proposers.entry(low_bits_of_member_id).or_insert_with(new_proposer);
+        let proposer =
+            proposers.entry(request_origin.member_id_low_bits).or_insert_with(new_proposer);
         proposer.record_proposal(entry.index, request_origin);
     }
 
@@ -556,7 +557,7 @@ fn hash_entry(logged: &LoggedEntry<'_>) -> Mark {
     if entry_type == EntryType::ConfChange as i32
         && let Decoded::ConfChange(change) = Decoded::new(entry_type, data)
     {
-        hash_fields_that_all_releases_write(&mut hasher, &change);
+        hash_conf_change(&mut hasher, &change);
     } else {
         hasher.write(data);
     }
@@ -564,7 +565,8 @@ fn hash_entry(logged: &LoggedEntry<'_>) -> Mark {
     Mark { term: logged.entry.term, digest: hasher.finish() }
 }
 
-fn hash_fields_that_all_releases_write(hasher: &mut SipHasher13, change: &ConfChange) {
+/// Hashes only the fields of `change` that all releases of etcd write.
+fn hash_conf_change(hasher: &mut SipHasher13, change: &ConfChange) {
     hasher.write_i32(change.r#type.unwrap_or_default());
     hasher.write_u64(change.node_id());
     hasher.write(change.context());

@@ -11,8 +11,9 @@ use super::{
 };
 use crate::base::{collections::StableSort, ids::MemberId};
 
-/// Uses the membership of `newest_log`, which belongs to `newest_input`. The unreliable dirs must
-/// already be marked in `standings`.
+/// Works out which voters are available, and what their logs guarantee. The membership is that of
+/// `newest_log`, which belongs to `newest_input`. The unreliable dirs must already be marked in
+/// `standings`.
 pub(super) fn assess_quorum(
     facts: &[Facts],
     standings: &[Standing],
@@ -31,7 +32,7 @@ pub(super) fn assess_quorum(
     let mut required_confs = vec![conf];
     required_confs.extend(pending_change.map(|change| &change.before));
 
-    let stuck_conf_change = complete_dirs.find_conf_change_stuck_without_old_quorum(newest_log);
+    let stuck_conf_change = complete_dirs.find_stuck_conf_change(newest_log);
     let can_elect_leader = stuck_conf_change.is_none()
         && required_confs.iter().all(|conf| complete_dirs.can_elect_leader(conf));
     let has_all_acknowledged_entries =
@@ -51,7 +52,7 @@ pub(super) fn assess_quorum(
         majority: can_elect_leader,
         complete: has_all_acknowledged_entries,
         agreed: last_index_in_all_logs,
-        held: complete_dirs.last_index_held_by_quorum(conf, newest_input),
+        held: complete_dirs.last_quorum_index(conf, newest_input),
         committed: commit_index,
     }
 }
@@ -79,6 +80,7 @@ impl<'a> DirsWithCompleteWal<'a> {
         conf.voter_ids().filter(|&voter| self.can_start(voter)).count() >= conf.majority()
     }
 
+    /// Whether every majority of `conf` includes a voter with a complete, non-empty WAL.
     fn overlaps_every_quorum(&self, conf: &Conf) -> bool {
         // An empty WAL proves nothing: the member may have lost its disk.
         let has_nonempty_wal =
@@ -89,30 +91,27 @@ impl<'a> DirsWithCompleteWal<'a> {
 
     /// The last membership change, if servers would start with the membership before it, and lack a
     /// quorum in that.
-    fn find_conf_change_stuck_without_old_quorum<'l>(
-        &self,
-        newest_log: &'l LogFacts,
-    ) -> Option<&'l LastChange> {
+    fn find_stuck_conf_change<'l>(&self, newest_log: &'l LogFacts) -> Option<&'l LastChange> {
         let change = newest_log.last_membership_change.as_ref()?;
 
-        let may_wal_have_lost_commit_of_change = !newest_log.is_intact;
-        if may_wal_have_lost_commit_of_change {
+        let may_have_lost_commit = !newest_log.is_intact;
+        if may_have_lost_commit {
             return None;
         }
 
         let startable_dirs = self.dirs.iter().filter(|dir| dir.can_server_start());
-        let does_a_server_apply_change_at_start =
-            startable_dirs.filter_map(|dir| dir.log.as_ref()).any(|log| {
-                let commit_index_at_start = log.starts_at;
-                commit_index_at_start >= change.index
-            });
+        let is_applied_at_start = startable_dirs
+            .filter_map(|dir| dir.log.as_ref())
+            .any(|log| log.starts_at >= change.index);
         let old_membership_lacks_quorum =
             !change.before.voters.is_empty() && !self.can_elect_leader(&change.before);
 
-        (!does_a_server_apply_change_at_start && old_membership_lacks_quorum).then_some(change)
+        (!is_applied_at_start && old_membership_lacks_quorum).then_some(change)
     }
 
-    fn last_index_held_by_quorum(&self, conf: &Conf, newest_input: &Facts) -> Option<u64> {
+    /// Returns the highest index up to which a majority of `conf` has the entries of
+    /// `newest_input`, or `None` if fewer voters than that have a complete WAL of its history.
+    fn last_quorum_index(&self, conf: &Conf, newest_input: &Facts) -> Option<u64> {
         let last_index_of_voter = |voter| {
             self.dirs_of(voter).filter_map(|dir| last_agreeing_index(newest_input, dir)).max()
         };

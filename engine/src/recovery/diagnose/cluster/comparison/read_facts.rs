@@ -22,13 +22,16 @@ use crate::{
     recovery::diagnose::Diagnosis,
 };
 
-/// Each field is `None` if the files do not supply it.
+/// What the files of one input show about its raft log. Each field is `None` if they do not supply
+/// it.
 #[derive(Default)]
 pub(super) struct RaftFacts {
     pub wal_metadata: Option<Metadata>,
     pub log: Option<LogFacts>,
 }
 
+/// Summarizes the raft log of `opened`.
+///
 /// Where the WAL is missing or has lost entries, the db supplies the last index and the membership.
 /// Otherwise this member would look older than it is, and one that is really behind could be
 /// chosen.
@@ -59,9 +62,8 @@ pub(super) fn read_raft_facts(
     let last_db_entry = db_state.as_ref().map(|db| db.last_entry).unwrap_or_default();
     let mut log = LogFacts::of(&wal_across_gaps, &raft_files.snapfiles(), last_db_entry);
     log.restored = opened.wal().and_then(|summary| summary.restored);
-    let writes_depending_on_backup =
+    log.dependent_writes =
         log.restored.map_or(0, |restore_index| wal_across_gaps.dependent_after(restore_index));
-    log.dependent_writes = writes_depending_on_backup;
 
     // If the WAL does not fit an intact db, one of them was changed, or the WAL has lost its end.
     let wal_contradicts_intact_db =
@@ -75,7 +77,7 @@ pub(super) fn read_raft_facts(
     let server_reads_membership_from_db =
         opened.wal_replay().is_some_and(|replay| replay.line >= Line::V3_7);
     if server_reads_membership_from_db {
-        log.advance_startup_membership_to(last_db_entry.index);
+        log.advance_startup_index(last_db_entry.index);
     }
 
     let is_db_ahead_of_wal = log.last_entry_in_wal_or_db() > log.last();
@@ -94,6 +96,7 @@ struct DbRaftState {
     conf: Conf,
 }
 
+/// Reads the last entry of the db file before any WAL replay, and the membership in `store`.
 /// Returns `None` if the db is unusable or may not belong to the WAL.
 fn read_db_raft_state(
     store: &Store<'_>,
@@ -108,17 +111,16 @@ fn read_db_raft_state(
     let (meta, _) = MetaRecords::read(store)?;
     let index_in_store = meta.consistent_index.unwrap_or_default();
     // A WAL that is missing or behind contradicts nothing.
-    let may_db_and_wal_be_unrelated = wal_replay.is_none() && !is_wal_missing_or_behind(opened);
-    if may_db_and_wal_be_unrelated {
+    let may_be_unrelated = wal_replay.is_none() && !is_wal_missing_or_behind(opened);
+    if may_be_unrelated {
         return Ok(None);
     }
     let index_before_replay = wal_replay.map_or(index_in_store, |replay| replay.consistent_index);
 
-    // `store` can contain more than the db file, and its term belongs to its own last entry.
-    let unknown_term = 0;
-    let is_stored_term_that_of_db_file = index_before_replay == index_in_store;
-    let term =
-        if is_stored_term_that_of_db_file { meta.term.unwrap_or_default() } else { unknown_term };
+    // `store` can contain more than the db file, and its term belongs to its own last entry. The
+    // term of the db file is then unknown, which is written as 0.
+    let has_term_of_file = index_before_replay == index_in_store;
+    let term = if has_term_of_file { meta.term.unwrap_or_default() } else { 0 };
     let conf = split_voters_and_learners(&members(store)?.records);
 
     Ok(Some(DbRaftState { last_entry: Position { term, index: index_before_replay }, conf }))
@@ -146,7 +148,7 @@ fn split_voters_and_learners(members: &[Member]) -> Conf {
     conf
 }
 
-/// `store` is the db of `opened` after any WAL replay.
+/// Collects the facts about the data in `store`, which is the db of `opened` after any WAL replay.
 pub(crate) fn read_state_facts(
     store: &Store<'_>,
     opened: &Opened,
@@ -185,7 +187,8 @@ pub(crate) fn read_state_facts(
     })
 }
 
-/// Prefers the list that the WAL proves. The db then only fills in missing names and client URLs.
+/// Returns the members of the cluster. If the WAL shows who they are, its list is preferred, and
+/// the db only fills in missing names and client URLs.
 fn read_cluster_members(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member>, bolt::Error> {
     let wal_members = members_proven_by_wal(opened);
     let db_members = members(store)?.records;
@@ -209,13 +212,15 @@ fn read_cluster_members(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member
     Ok(wal_members)
 }
 
+/// Returns the members after the last replayed entry, if the WAL and the snapfiles show them.
 fn members_proven_by_wal(opened: &Opened) -> Option<Vec<Member>> {
     let applied_index = opened.wal_replay()?.applied_to();
     let raft_files = opened.raft_files()?;
     membership::proven(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
 }
 
-/// etcdctl 3.4 writes these names only into the first entries of the WAL.
+/// Returns the member names from the entries with which a restore began the WAL. etcdctl 3.4 writes
+/// them nowhere else.
 fn names_assigned_by_restore(opened: &Opened) -> BTreeMap<MemberId, String> {
     let Some(restore_index) = opened.wal().and_then(|wal| wal.restored) else {
         return BTreeMap::new();

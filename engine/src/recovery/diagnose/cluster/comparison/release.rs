@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::examined::{Examined, worsen_verdict_to_at_least};
+use super::examined::{Examined, worsen_verdict};
 use crate::{
     base::finding::joined_with_and,
     base::finding::{self, Code, Finding, Place},
@@ -48,7 +48,7 @@ impl Examined {
 
         let Some(incompatibility) = self.find_incompatibility(requested_release) else { return };
         let Some(diagnosis) = self.facts.diagnosis_mut() else { return };
-        worsen_verdict_to_at_least(diagnosis, Verdict::Recoverable);
+        worsen_verdict(diagnosis, Verdict::Recoverable);
         self.add_finding(incompatibility);
 
         if !self.facts.running {
@@ -103,7 +103,7 @@ impl Examined {
         }
         let target_release = requested_release.map_or(writing_release, Line::from);
 
-        let compatibilities = self.compatibility_of_releases_oldest_first();
+        let compatibilities = self.release_compatibilities();
         let Some(target) = compatibilities.iter().find(|result| result.release == target_release)
         else {
             if target_release == writing_release {
@@ -141,9 +141,7 @@ impl Examined {
         let Some(writing_release) = self.release_that_wrote_files() else { return Vec::new() };
 
         let mut refusals = Vec::new();
-        for ReleaseCompatibility { release, obstacle } in
-            self.compatibility_of_releases_oldest_first()
-        {
+        for ReleaseCompatibility { release, obstacle } in self.release_compatibilities() {
             if let Some(obstacle) = obstacle
                 && is_within_one_release(release, writing_release)
             {
@@ -166,9 +164,7 @@ impl Examined {
 
         // Entries keep the form that their leader gave them, but no release stores a later version
         // than its own.
-        for ReleaseCompatibility { release, obstacle } in
-            self.compatibility_of_releases_oldest_first()
-        {
+        for ReleaseCompatibility { release, obstacle } in self.release_compatibilities() {
             let accepts_storage_version = !matches!(obstacle, Some(Obstacle::StorageVersion(_)));
             if accepts_storage_version && release >= release_by_wal {
                 return Some(release);
@@ -181,7 +177,7 @@ impl Examined {
     /// Returns, for each etcd minor release, whether it starts on this data dir or what prevents
     /// that. The list is empty unless the files can be used unchanged: the WAL continues the
     /// member's own db, and no file must be moved away first.
-    fn compatibility_of_releases_oldest_first(&self) -> Vec<ReleaseCompatibility> {
+    fn release_compatibilities(&self) -> Vec<ReleaseCompatibility> {
         let Some(opened) = &self.opened else { return Vec::new() };
         let wal_continues_db = opened.wal_replay().is_some_and(|replay| replay.base == Base::Db);
         let starts_without_moving_files =
@@ -208,6 +204,8 @@ fn is_within_one_release(a: Line, b: Line) -> bool {
     (a as u8).abs_diff(b as u8) <= 1
 }
 
+/// Returns a sentence to append to a message, which names the releases within one minor version of
+/// `writing_release` that start on the files. It is empty if there are none.
 fn describe_compatible_releases(
     compatibilities: &[ReleaseCompatibility],
     writing_release: Line,

@@ -25,7 +25,7 @@ pub(crate) struct RepairedMembers {
 struct DirToCompare {
     input: InputIndex,
     /// The member without its last entries, if a later leader may have replaced them.
-    rewound_to_last_shared_entry: Option<Opened>,
+    rewound: Option<Opened>,
 }
 
 impl RepairedMembers {
@@ -33,7 +33,8 @@ impl RepairedMembers {
         Self::default()
     }
 
-    /// The members' files are not changed.
+    /// Reopens each member whose db contradicts its own WAL, with the values from that WAL. The
+    /// members' files are not changed.
     pub fn repair_from_wals(inputs: &RecoveryInputs<'_>) -> Result<Self, AgainstError> {
         let mut by_input = BTreeMap::new();
         for input in inputs.all_opened().filter(|input| is_repairable_from_wal(input.facts)) {
@@ -62,6 +63,8 @@ impl RepairedMembers {
         self.by_input.remove(&input)
     }
 
+    /// Lists the dirs whose data should agree, and reopens those that must be compared without
+    /// their last entries.
     fn open_dirs_to_compare(
         &self,
         inputs: &RecoveryInputs<'_>,
@@ -71,17 +74,18 @@ impl RepairedMembers {
         for DirWithReplayLimit { input, rewind_to_raft_index } in
             comparable_dirs(survey, &inputs.facts)
         {
-            let rewound_to_last_shared_entry = match rewind_to_raft_index {
+            let rewound = match rewind_to_raft_index {
                 Some(last_shared_index) => self.reopen_up_to(inputs, input, last_shared_index)?,
                 None => None,
             };
-            dirs.push(DirToCompare { input, rewound_to_last_shared_entry });
+            dirs.push(DirToCompare { input, rewound });
         }
 
         Ok(dirs)
     }
 
-    /// If the member was repaired from its WAL, the repairs apply again.
+    /// Reopens a member with its WAL applied only up to `last_raft_index`. If the member was
+    /// repaired from its WAL, the repairs apply again.
     fn reopen_up_to(
         &self,
         inputs: &RecoveryInputs<'_>,
@@ -107,23 +111,23 @@ impl RepairedMembers {
     }
 }
 
-/// A member that was repaired from its WAL is compared in its repaired state.
+/// Sorts the data dirs into groups with equal data. A member that was repaired from its WAL is
+/// compared in its repaired state.
 pub(crate) fn group_dirs_by_data(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
     survey: &Survey,
 ) -> Result<Contents, AgainstError> {
     let no_snapshots = [];
-    group_dirs_and_snapshots_by_data(
-        inputs,
-        repaired_members,
-        survey,
-        &no_snapshots,
-        |newer, older| older.compare_with_newer(newer, inputs.progress),
-    )
+    group_inputs_by_data(inputs, repaired_members, survey, &no_snapshots, |newer, older| {
+        older.compare_with_newer(newer, inputs.progress)
+    })
 }
 
-pub(super) fn group_dirs_and_snapshots_by_data(
+/// Sorts the data dirs and `snapshots` into groups with equal data, and notes which inputs their
+/// WAL still contradicts. `compare_data` gets dirs before snapshots, and the newer of two dirs
+/// first.
+pub(super) fn group_inputs_by_data(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
     survey: &Survey,
@@ -135,12 +139,8 @@ pub(super) fn group_dirs_and_snapshots_by_data(
     for dir in &dirs {
         let repaired = repaired_members.by_input.get(&dir.input).map(|repaired| &repaired.opened);
         let fully_replayed = repaired.or(inputs.opened(dir.input));
-        if let Some(opened) = dir.rewound_to_last_shared_entry.as_ref().or(fully_replayed) {
-            dir_dbs.extend(Content::open(
-                dir.input,
-                opened,
-                applied_index_if_replay_is_deterministic(opened),
-            )?);
+        if let Some(opened) = dir.rewound.as_ref().or(fully_replayed) {
+            dir_dbs.extend(Content::open(dir.input, opened, comparable_applied_index(opened))?);
         }
     }
 
@@ -148,7 +148,7 @@ pub(super) fn group_dirs_and_snapshots_by_data(
     dirs_and_snapshots.extend(snapshots);
     let grouping_result = Contents::group_by_equal_data(&dirs_and_snapshots, compare_data);
     // If the files changed, an error may only be a consequence of that.
-    for reopened in dirs.iter().filter_map(|dir| dir.rewound_to_last_shared_entry.as_ref()) {
+    for reopened in dirs.iter().filter_map(|dir| dir.rewound.as_ref()) {
         reopened.check()?;
     }
 
@@ -159,7 +159,8 @@ pub(super) fn group_dirs_and_snapshots_by_data(
     Ok(data_groups)
 }
 
-/// With two ways to read the member, the files do not show which is right.
+/// Whether the db contradicts the member's WAL, and the only way to recover it uses that WAL. With
+/// two ways to read the member, the files do not show which is right.
 fn is_repairable_from_wal(input: &Facts) -> bool {
     let only_way_uses_own_wal =
         matches!(input.recovery_methods(), [Way::Plain | Way::FromWal | Way::To(_)]);
@@ -168,7 +169,7 @@ fn is_repairable_from_wal(input: &Facts) -> bool {
 
 /// The index of the last raft entry applied to `opened`, provided that every member must hold the
 /// same data at that index. Returns `None` if no WAL was replayed.
-fn applied_index_if_replay_is_deterministic(opened: &Opened) -> Option<u64> {
+fn comparable_applied_index(opened: &Opened) -> Option<u64> {
     let replay = opened.wal_replay()?;
 
     // Some members apply a transaction that others refuse, and a removed member applies nothing

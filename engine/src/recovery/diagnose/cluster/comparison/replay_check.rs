@@ -21,12 +21,13 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// People choose multiples of this as a bump. Another one suggests that a restore used another
-/// backup.
+/// People choose multiples of this as a revision bump. Any other jump in the revision suggests that
+/// the restore used another backup.
 const TYPICAL_REVISION_BUMP_UNIT: i64 = 1000;
 /// A revision bump leaves a record with this key.
 const REVISION_BUMP_KEY: &[u8] = b"";
 
+/// Whether a db matches the replay of WAL entries on an older db. `D` describes a difference.
 pub(super) enum ReplayOutcome<D> {
     /// The WALs do not connect the two dbs, or cannot be applied.
     Inconclusive,
@@ -42,11 +43,12 @@ pub(super) struct ReplayConflict {
     pub db_at_fault: DbAtFault,
 }
 
+/// Which db of a [`ReplayConflict`] is damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DbAtFault {
     Older,
     Newer,
-    /// Only follows if a backup is more likely to be right than a member.
+    /// The newer db is damaged, assuming that a backup is more likely to be right than a member.
     NewerUnlessOlderBackupIsStale,
     Unknown,
 }
@@ -72,7 +74,7 @@ pub(super) fn compare_by_wal_replay(
     let Some(newer) = inputs.opened(newer_input) else { return Ok(ReplayOutcome::Inconclusive) };
     let newer_db = DbAtRaftIndex::open(newer, newer.database().map_err(mvcc::Error::from)?)?;
 
-    let older_file_index = db_file_index_if_behind_wal(older);
+    let older_file_index = db_file_index(older);
     let is_older_file_ahead = older_file_index.is_some_and(|index| index > newer_db.applied_index);
     if is_older_file_ahead {
         return Ok(ReplayOutcome::Inconclusive);
@@ -83,8 +85,8 @@ pub(super) fn compare_by_wal_replay(
 
     // The last entries of a member's WAL may have been overruled, but not those in its db. So the
     // replay starts from the db file as it is on disk.
-    let may_older_have_overruled_entries = older_file_index.is_some();
-    let older_file_without_wal = if may_older_have_overruled_entries {
+    let may_have_overruled_entries = older_file_index.is_some();
+    let older_file_without_wal = if may_have_overruled_entries {
         Some(older.reopen_db_file(inputs.settings.read_options.access)?)
     } else {
         None
@@ -105,7 +107,7 @@ pub(super) fn compare_by_wal_replay(
             newer_db: &newer_db,
             wal_entries: &wal_entries,
         };
-        check.compare_newer_db_with_replay_on_older()
+        check.compare_dbs()
     });
 
     // Pages that the disk did not deliver look like damage.
@@ -117,7 +119,7 @@ pub(super) fn compare_by_wal_replay(
 }
 
 /// The consistent index of a member's db file, if entries of its WAL were applied on top of it.
-fn db_file_index_if_behind_wal(input: &Opened) -> Option<u64> {
+fn db_file_index(input: &Opened) -> Option<u64> {
     let replay = input.wal_replay()?;
     let is_data_dir = input.located().member.is_some();
     let wal_continues_db = replay.applied > 0 && replay.base != Base::Empty;
@@ -145,26 +147,24 @@ struct ReplayCheck<'a> {
 }
 
 impl ReplayCheck<'_> {
-    fn compare_newer_db_with_replay_on_older(
-        &self,
-    ) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
-        let outcome = self.compare_within_one_raft_log()?;
-        let may_newer_be_restored_from_older = matches!(outcome, ReplayOutcome::Inconclusive);
-        if may_newer_be_restored_from_older
-            && let Some(mismatch) = self.find_writes_newer_db_lost_since_restore()?
-        {
+    /// Compares the dbs as two states of one raft log. If that is inconclusive, checks whether the
+    /// newer one was restored from the older one and has lost writes since.
+    fn compare_dbs(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
+        let outcome = self.compare_within_log()?;
+        let may_be_restored = matches!(outcome, ReplayOutcome::Inconclusive);
+        if may_be_restored && let Some(mismatch) = self.find_loss_since_restore()? {
             return Ok(ReplayOutcome::Differs(self.conflict(mismatch, DbAtFault::Newer)));
         }
 
         Ok(outcome)
     }
 
-    /// Assumes that no restore lies between the dbs.
-    fn compare_within_one_raft_log(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
+    /// Replays the entries after the older db's index, assuming that no restore lies between the
+    /// dbs. A difference only counts if the WALs belong to both dbs.
+    fn compare_within_log(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
         let start_index = self.older_db.applied_index;
         let log_relation = relate_inputs(&self.inputs.facts, self.older_input, self.newer_input);
-        if log_relation.is_some_and(|relation| !relation.is_one_history_agreeing_up_to(start_index))
-        {
+        if log_relation.is_some_and(|relation| !relation.agrees_up_to(start_index)) {
             return Ok(ReplayOutcome::Inconclusive);
         }
         let Some(entries) = self.wal_entries.entries_to_replay_after(start_index) else {
@@ -177,7 +177,7 @@ impl ReplayCheck<'_> {
             ReplayOutcome::Matches => return Ok(ReplayOutcome::Matches),
             ReplayOutcome::Differs(mismatch) => mismatch,
         };
-        if !self.do_wals_belong_to_both_dbs()? {
+        if !self.do_wals_fit_dbs()? {
             return Ok(ReplayOutcome::Inconclusive);
         }
 
@@ -185,55 +185,55 @@ impl ReplayCheck<'_> {
         Ok(ReplayOutcome::Differs(self.conflict(mismatch, db_at_fault)))
     }
 
-    fn do_wals_belong_to_both_dbs(&self) -> Result<bool, mvcc::Error> {
+    /// Whether the entries lead from one db to the other, and neither db contradicts its WAL's
+    /// history.
+    fn do_wals_fit_dbs(&self) -> Result<bool, mvcc::Error> {
         let Self { older_db, newer_db, wal_entries, .. } = *self;
         let is_wal_replayed_on_newer = self.newer.wal_replay().is_some();
 
-        Ok(wal_entries.can_lead_from_older_to_newer_db(older_db, newer_db)?
-            && self.may_share_history_with_wal(older_db, wal_entries.oldest_wal)?
+        Ok(wal_entries.connects_dbs(older_db, newer_db)?
+            && self.may_share_history(older_db, wal_entries.oldest_wal)?
             && (is_wal_replayed_on_newer
-                || self.may_share_history_with_wal(newer_db, wal_entries.newest_wal)?))
+                || self.may_share_history(newer_db, wal_entries.newest_wal)?))
     }
 
-    fn may_share_history_with_wal(
+    /// Whether `checked` passes the check for terms and values that conflict with `wal`.
+    fn may_share_history(
         &self,
         checked: &DbAtRaftIndex<'_>,
         wal: &Log<'_>,
     ) -> Result<bool, mvcc::Error> {
-        let check_for_conflicting_terms_or_values =
-            require_kin(&checked.db, wal, self.inputs.progress);
-        let is_wal_rejected =
-            none_if_wal_unusable(check_for_conflicting_terms_or_values)?.is_none();
+        let result = require_kin(&checked.db, wal, self.inputs.progress);
+        let is_wal_rejected = none_if_wal_unusable(result)?.is_none();
         Ok(!is_wal_rejected)
     }
 
+    /// Decides which db causes `mismatch`. The older one is only suspected if it has an emptied
+    /// leaf.
     fn identify_db_at_fault(&self, mismatch: &ReplayMismatch) -> Result<DbAtFault, mvcc::Error> {
         let older_db_shows_damage = has_emptied_leaf(&self.older_db.store)?;
         if older_db_shows_damage {
-            self.blame_damaged_older_db_if_replaceable(mismatch)
+            self.blame_older_db(mismatch)
         } else {
-            self.blame_newer_db_if_it_lost_writes(mismatch)
+            self.blame_newer_db(mismatch)
         }
     }
 
-    /// A db that is at fault is no longer used for recovery.
-    fn blame_damaged_older_db_if_replaceable(
-        &self,
-        mismatch: &ReplayMismatch,
-    ) -> Result<DbAtFault, mvcc::Error> {
-        let can_newer_db_replace_older_input =
-            !self.does_older_input_have_entries_beyond_newer_db();
-        let is_older_at_fault = self.can_loss_in_older_db_explain(mismatch)
-            && can_newer_db_replace_older_input
+    /// Blames the visibly damaged older db if its loss explains `mismatch`. A db that is at fault
+    /// is not used for recovery, so the newer db must also be undamaged and have all entries of the
+    /// older input.
+    fn blame_older_db(&self, mismatch: &ReplayMismatch) -> Result<DbAtFault, mvcc::Error> {
+        let is_replaceable = !self.is_older_input_ahead();
+        let is_older_at_fault = self.can_older_loss_explain(mismatch)
+            && is_replaceable
             && !self.newer_db_shows_damage()?;
 
         Ok(if is_older_at_fault { DbAtFault::Older } else { DbAtFault::Unknown })
     }
 
-    fn blame_newer_db_if_it_lost_writes(
-        &self,
-        mismatch: &ReplayMismatch,
-    ) -> Result<DbAtFault, mvcc::Error> {
+    /// Blames the newer db if lost writes explain `mismatch`, and either it shows damage of its own
+    /// or the older db is reliable enough to compare with.
+    fn blame_newer_db(&self, mismatch: &ReplayMismatch) -> Result<DbAtFault, mvcc::Error> {
         let newer_may_have_lost_writes =
             mismatch.is_explained_by_lost_writes() && !is_rebuilt_from_wal(self.newer);
         if !newer_may_have_lost_writes {
@@ -255,28 +255,30 @@ impl ReplayCheck<'_> {
         let older_may_have_stale_records = mismatch.base_db_may_have_stale_records;
         let is_older_db_reliable = is_rebuilt_from_wal(self.older)
             || !(older_may_lack_records || older_may_have_stale_records);
-        let is_older_at_worst_a_stale_backup = self.older.is_snapshot() && !older_may_lack_records;
+        let is_at_worst_stale_backup = self.older.is_snapshot() && !older_may_lack_records;
         if is_older_db_reliable {
             Ok(DbAtFault::Newer)
-        } else if is_older_at_worst_a_stale_backup {
+        } else if is_at_worst_stale_backup {
             Ok(DbAtFault::NewerUnlessOlderBackupIsStale)
         } else {
             Ok(DbAtFault::Unknown)
         }
     }
 
-    fn can_loss_in_older_db_explain(&self, mismatch: &ReplayMismatch) -> bool {
+    /// Whether the older db may have lost records, while the replay reproduces all that the newer
+    /// db has up to the older one's revision.
+    fn can_older_loss_explain(&self, mismatch: &ReplayMismatch) -> bool {
         let older_may_lack_records = mismatch.base_db_may_have_lost_records;
         let older_revision = self.older_db.key_space.current_revision();
-        let first_revision_only_in_newer_db = mismatch.first_db_revision_not_reproduced;
+        let first_unreproduced = mismatch.first_db_revision_not_reproduced;
         let shares_older_revisions =
-            first_revision_only_in_newer_db.is_none_or(|revision| revision > older_revision);
+            first_unreproduced.is_none_or(|revision| revision > older_revision);
 
         older_may_lack_records && shares_older_revisions
     }
 
-    /// Its WAL can take the input with the older db file past the newer db.
-    fn does_older_input_have_entries_beyond_newer_db(&self) -> bool {
+    /// Whether the input with the older db file gets past the newer db once its own WAL is applied.
+    fn is_older_input_ahead(&self) -> bool {
         let older_after_wal_replay =
             self.inputs.facts.for_input(self.older_input).and_then(Facts::recoverable_state);
         older_after_wal_replay
@@ -285,9 +287,7 @@ impl ReplayCheck<'_> {
 
     /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may
     /// have been restored from. Returns `None` if no loss is proven.
-    fn find_writes_newer_db_lost_since_restore(
-        &self,
-    ) -> Result<Option<ReplayMismatch>, mvcc::Error> {
+    fn find_loss_since_restore(&self) -> Result<Option<ReplayMismatch>, mvcc::Error> {
         let is_older_a_backup = self.older.wal_replay().is_none();
         if !is_older_a_backup {
             return Ok(None);
@@ -299,8 +299,8 @@ impl ReplayCheck<'_> {
         };
 
         // A restore can leave keys out, so the member must also show damage of its own.
-        let has_independent_evidence_of_loss = self.newer_db_shows_damage()?;
-        if !has_independent_evidence_of_loss {
+        let shows_own_damage = self.newer_db_shows_damage()?;
+        if !shows_own_damage {
             return Ok(None);
         }
 
@@ -325,6 +325,8 @@ impl ReplayCheck<'_> {
         Ok(has_member_lost_writes.then_some(mismatch))
     }
 
+    /// Returns the revision at which the restored member began: that of its bump marker, but at
+    /// least `backup_revision`.
     fn revision_after_restore(&self, backup_revision: i64) -> Result<i64, mvcc::Error> {
         let key_index = KeyIndex::latest(&self.newer_db.key_space, self.inputs.progress)?;
         let bump_record = key_index.get(REVISION_BUMP_KEY)?;
@@ -332,6 +334,7 @@ impl ReplayCheck<'_> {
             .map_or(backup_revision, |record| record.key.revision.main.max(backup_revision)))
     }
 
+    /// Applies `entries` to the older db in memory, and compares the result with the newer db.
     /// `revision_after_restore` is set if a restore of the older db began the WAL.
     fn replay_on_older_db(
         &self,
@@ -379,7 +382,7 @@ impl ReplayCheck<'_> {
     fn are_leases_comparable(&self, etcd_release: Line) -> bool {
         let Self { older_db, newer_db, .. } = *self;
         let is_written_by_3_5_or_later = |db: &DbAtRaftIndex<'_>| db.meta.term.is_some();
-        let both_update_index_on_lease_changes = etcd_release > Line::V3_4
+        let are_indexes_exact = etcd_release > Line::V3_4
             && is_written_by_3_5_or_later(newer_db)
             && is_written_by_3_5_or_later(older_db);
         let is_newer_wal_fully_applied =
@@ -389,12 +392,12 @@ impl ReplayCheck<'_> {
 
         // The older db may have leases from entries after its index, but none from after the next
         // write.
-        let has_newer_db_passed_all_lease_changes_in_older =
-            is_newer_wal_fully_applied && has_later_writes;
-        both_update_index_on_lease_changes || has_newer_db_passed_all_lease_changes_in_older
+        let has_passed_lease_changes = is_newer_wal_fully_applied && has_later_writes;
+        are_indexes_exact || has_passed_lease_changes
     }
 
-    /// Needs no comparison with the older db. bbolt never keeps an empty leaf page.
+    /// Whether the newer db is damaged regardless of the older one: it contradicts its own WAL, or
+    /// has an empty leaf page, which bbolt never keeps.
     fn newer_db_shows_damage(&self) -> Result<bool, mvcc::Error> {
         let contradicts_own_wal =
             self.inputs.facts.for_input(self.newer_input).is_some_and(Facts::db_contradicts_wal);

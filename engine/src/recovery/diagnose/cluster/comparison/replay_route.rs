@@ -22,6 +22,9 @@ pub(super) struct DbAtRaftIndex<'a> {
 }
 
 impl<'a> DbAtRaftIndex<'a> {
+    /// Reads the applied index of `db`, which belongs to `input`. For a state from a continuous
+    /// archive, the archive's index is used instead of the consistent index, unless a WAL was
+    /// replayed.
     pub fn open(input: &Opened, db: Db<'a>) -> Result<Self, mvcc::Error> {
         let store = Store::new(db);
         let key_space = KeySpace::open(&store)?;
@@ -41,11 +44,7 @@ impl<'a> DbAtRaftIndex<'a> {
     /// sometimes stored the index without updating the term.
     fn is_term_consistent_with(&self, entry: &EntryRef<'_>) -> bool {
         let is_last_applied_entry = entry.index == self.applied_index;
-        !is_last_applied_entry
-            || self
-                .meta
-                .term
-                .is_none_or(|possibly_stale_db_term| possibly_stale_db_term <= entry.term)
+        !is_last_applied_entry || self.meta.term.is_none_or(|db_term| db_term <= entry.term)
     }
 }
 
@@ -56,11 +55,12 @@ pub(super) struct ConsecutiveWalEntries<'a> {
     pub newest_wal: &'a Log<'a>,
     /// Whether it begins after entries that `--force-new-cluster` overwrote. Nothing is added
     /// before these.
-    begins_after_force_new_cluster: bool,
+    follows_forced_start: bool,
 }
 
 impl<'a> ConsecutiveWalEntries<'a> {
-    /// Returns `None` if no suitable WAL has the applied index of `target_db`.
+    /// Collects the entries up to the applied index of `target_db`. Returns `None` if no suitable
+    /// WAL has that index.
     ///
     /// The entries come from the WAL that was replayed on this db or, for a backup, from the first
     /// WAL whose term fits. Other WALs that share a request with them add earlier entries.
@@ -85,8 +85,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
                 .find(fits_term_of_db)?
         };
 
-        let can_prepend_earlier_entries = !wal_entries.begins_after_force_new_cluster;
-        if !can_prepend_earlier_entries {
+        if wal_entries.follows_forced_start {
             return Some(wal_entries);
         }
 
@@ -94,15 +93,17 @@ impl<'a> ConsecutiveWalEntries<'a> {
             inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input));
         for input in other_inputs {
             // Only a request has an id that no other history repeats.
-            let Some(entry_identifying_log) = wal_entries.first_entry_with_request_id() else {
+            let Some(shared_entry) = wal_entries.first_request_entry() else {
                 break;
             };
-            wal_entries.prepend_earlier_entries(input.opened, entry_identifying_log);
+            wal_entries.prepend_earlier_entries(input.opened, shared_entry);
         }
 
         Some(wal_entries)
     }
 
+    /// Takes the consecutive entries up to `last_index` from the WAL of `input`. Returns `None` if
+    /// there are none.
     fn within_one_wal(input: &'a Opened, last_index: u64) -> Option<Self> {
         let wal = input.raft_files()?.as_log();
         let consecutive_entries = wal.unbroken_to(last_index);
@@ -113,8 +114,8 @@ impl<'a> ConsecutiveWalEntries<'a> {
         // `--force-new-cluster` reused the indexes that it discarded, and a server may have skipped
         // the new entries there. So no replay can cross them.
         let last_reused_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
-        if let Some(index_that_replay_cannot_cross) = last_reused_index {
-            entries.retain(|entry| entry.index > index_that_replay_cannot_cross);
+        if let Some(reused_index) = last_reused_index {
+            entries.retain(|entry| entry.index > reused_index);
         }
         if entries.is_empty() {
             return None;
@@ -124,11 +125,11 @@ impl<'a> ConsecutiveWalEntries<'a> {
             entries,
             oldest_wal: wal,
             newest_wal: wal,
-            begins_after_force_new_cluster: last_reused_index.is_some(),
+            follows_forced_start: last_reused_index.is_some(),
         })
     }
 
-    fn first_entry_with_request_id(&self) -> Option<EntryRef<'a>> {
+    fn first_request_entry(&self) -> Option<EntryRef<'a>> {
         self.entries.iter().find(|entry| entry.request().is_some()).copied()
     }
 
@@ -136,21 +137,18 @@ impl<'a> ConsecutiveWalEntries<'a> {
         self.entries.first().map(|entry| entry.index)
     }
 
-    fn prepend_earlier_entries(
-        &mut self,
-        other_input: &'a Opened,
-        entry_identifying_log: EntryRef<'a>,
-    ) {
-        let Some(mut earlier) = Self::within_one_wal(other_input, entry_identifying_log.index)
-        else {
+    /// Extends the entries backwards with the WAL of `other_input`, if that reaches further back
+    /// and contains `shared_entry`. By raft's log matching, the two logs agree up to that entry.
+    fn prepend_earlier_entries(&mut self, other_input: &'a Opened, shared_entry: EntryRef<'a>) {
+        let Some(mut earlier) = Self::within_one_wal(other_input, shared_entry.index) else {
             return;
         };
         let has_same_request = earlier.entries.last().is_some_and(|entry| {
-            entry.term == entry_identifying_log.term && entry.data == entry_identifying_log.data
+            entry.term == shared_entry.term && entry.data == shared_entry.data
         });
 
         if has_same_request && earlier.first_index() < self.first_index() {
-            earlier.entries.extend_from_slice(self.entries_after(entry_identifying_log.index));
+            earlier.entries.extend_from_slice(self.entries_after(shared_entry.index));
             self.entries = earlier.entries;
             self.oldest_wal = earlier.oldest_wal;
         }
@@ -164,6 +162,8 @@ impl<'a> ConsecutiveWalEntries<'a> {
         &self.entries[self.entries_up_to(raft_index).len()..]
     }
 
+    /// Returns the entries that continue a db at `applied_index`.
+    ///
     /// Returns `None` if some entries are missing, if the db is past the last entry, or if
     /// `applied_index` is 0, which says nothing about the db's place in the log.
     pub fn entries_to_replay_after(&self, applied_index: u64) -> Option<&[EntryRef<'a>]> {
@@ -175,13 +175,13 @@ impl<'a> ConsecutiveWalEntries<'a> {
 
     /// Whether these entries really lead from one db to the other, so that a mismatch after a
     /// replay means damage.
-    pub fn can_lead_from_older_to_newer_db(
+    pub fn connects_dbs(
         &self,
         older_db: &DbAtRaftIndex<'_>,
         newer_db: &DbAtRaftIndex<'_>,
     ) -> Result<bool, mvcc::Error> {
         let membership_fits = self.explains_membership_changes(older_db, newer_db)?;
-        let is_ahead_of_its_index = self.is_newest_record_from_unapplied_entry(older_db)?;
+        let is_ahead_of_its_index = self.has_unapplied_record(older_db)?;
         let last_applied_entry = self.entries_up_to(older_db.applied_index).last();
         let term_fits =
             last_applied_entry.is_none_or(|entry| older_db.is_term_consistent_with(entry));
@@ -189,7 +189,8 @@ impl<'a> ConsecutiveWalEntries<'a> {
         Ok(membership_fits && !is_ahead_of_its_index && term_fits)
     }
 
-    /// If not, a restore or a forced start lies between the dbs.
+    /// Whether the entries account for the members that were removed between the dbs, and the dbs
+    /// can be of one cluster. If not, a restore or `--force-new-cluster` lies between them.
     fn explains_membership_changes(
         &self,
         older_db: &DbAtRaftIndex<'_>,
@@ -213,11 +214,9 @@ impl<'a> ConsecutiveWalEntries<'a> {
         Ok(explains_all_removals && may_be_same_cluster)
     }
 
-    /// A program can add revisions to a db, and leave its index.
-    fn is_newest_record_from_unapplied_entry(
-        &self,
-        db: &DbAtRaftIndex<'_>,
-    ) -> Result<bool, mvcc::Error> {
+    /// Whether the last record of `db` is a put that only an entry after its applied index
+    /// contains. A program can add revisions to a db without updating its index.
+    fn has_unapplied_record(&self, db: &DbAtRaftIndex<'_>) -> Result<bool, mvcc::Error> {
         let Some(key_bucket) = db.key_space.bucket() else { return Ok(false) };
         let Some(last_item) = key_bucket.last()? else { return Ok(false) };
         let last_record = Record::decode(&last_item)?;

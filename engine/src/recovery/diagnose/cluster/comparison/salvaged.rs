@@ -15,8 +15,8 @@ use crate::{
 
 /// Marks the dbs of salvaged inputs as unusable, unless nothing could be gained by that. `facts`
 /// are those of `examined`.
-pub(super) fn treat_salvaged_inputs_as_damaged(facts: &mut [Facts], examined: &[Examined]) {
-    if !facts.iter().any(Facts::is_partial_salvage) || are_copies_of_one_salvage(examined) {
+pub(super) fn demote_salvaged_inputs(facts: &mut [Facts], examined: &[Examined]) {
+    if !facts.iter().any(Facts::is_partial_salvage) || are_same_salvage(examined) {
         return;
     }
 
@@ -42,7 +42,8 @@ pub(super) fn treat_salvaged_inputs_as_damaged(facts: &mut [Facts], examined: &[
     }
 }
 
-fn are_copies_of_one_salvage(examined: &[Examined]) -> bool {
+/// Whether all inputs have the same salvage record, and either all or none of them were restored.
+fn are_same_salvage(examined: &[Examined]) -> bool {
     let mut records = examined.iter().map(|input| {
         let opened = input.opened.as_ref()?;
         Some((opened.salvage_record()?, opened.is_restored_salvage()))

@@ -23,6 +23,9 @@ const MAX_SEARCHED_RECORDS: usize = 4096;
 /// A heuristic for the error in the estimated revision at which a log began.
 const START_REVISION_ESTIMATION_ERROR: i64 = 4;
 
+/// Two raft indexes that differ by at most this number always count as nearby.
+const MIN_TOLERATED_ENTRIES: u64 = 64;
+
 /// Where in its raft log an input was taken.
 #[derive(Clone, Debug)]
 pub(crate) struct PositionInRaftLog {
@@ -39,24 +42,24 @@ pub(crate) struct PositionInRaftLog {
 }
 
 impl PositionInRaftLog {
-    /// Either its log began with a restore, or it has applied entries twice.
-    fn has_more_revisions_than_entries_explain(&self) -> bool {
-        let revisions_not_explained_by_entries =
-            self.min_revision_at_log_start - EMPTY_STORE_REVISION;
-        revisions_not_explained_by_entries > 0
+    /// Whether the db has more revisions than its entries can have created. Either its log began
+    /// with a restore, or it has applied entries twice.
+    fn has_excess_revisions(&self) -> bool {
+        let extra_revisions = self.min_revision_at_log_start - EMPTY_STORE_REVISION;
+        extra_revisions > 0
     }
 
-    /// etcd 3.5 began to store the term, and to store the index with every entry.
-    fn is_from_release_that_stores_exact_index(&self) -> bool {
+    /// Whether the db is from etcd 3.5 or later, which stores the term, and the index of every
+    /// entry.
+    fn has_exact_index(&self) -> bool {
         self.term.is_some()
     }
 
     /// Whether two dbs can have been captured at about the same time. As a heuristic, their
     /// consistent indexes may differ by 64 entries plus a tenth of the lower index.
     pub fn is_at_nearby_raft_index(&self, other: &Self) -> bool {
-        let min_tolerated_entries = 64;
         let tenth_of_shorter_log = self.index.min(other.index) / 10;
-        self.index.abs_diff(other.index) <= min_tolerated_entries + tenth_of_shorter_log
+        self.index.abs_diff(other.index) <= MIN_TOLERATED_ENTRIES + tenth_of_shorter_log
     }
 
     /// Whether this db and `later`, whose index is not lower, can come from two members of one raft
@@ -64,7 +67,7 @@ impl PositionInRaftLog {
     ///
     /// Both must list the same members, and at least two, since a single member cannot diverge.
     /// Without a term, as in etcd 3.4, the index is unreliable too, so the members alone decide.
-    fn may_be_from_peers_at_nearby_index(&self, later: &Self) -> bool {
+    fn may_be_peers(&self, later: &Self) -> bool {
         let has_no_peers = self.members.len() < 2;
         if self.members != later.members || has_no_peers {
             return false;
@@ -100,17 +103,15 @@ pub(super) fn compare_without_wal(
 ) -> Result<DataComparison, Error> {
     let recency = |db: ComparedDb<'_, '_>| (db.raft.index, db.content.space.current_revision());
     let [earlier, later] = if recency(a) <= recency(b) { [a, b] } else { [b, a] };
-    if !earlier.raft.may_be_from_peers_at_nearby_index(later.raft)
-        || is_one_exported_from_other(earlier, later)
-    {
+    if !earlier.raft.may_be_peers(later.raft) || are_original_and_export(earlier, later) {
         return Ok(DataComparison::Unknown);
     }
 
-    let Some(difference) = find_difference_not_due_to_lag(earlier, later, progress)? else {
+    let Some(difference) = find_difference_beyond_lag(earlier, later, progress)? else {
         return Ok(DataComparison::Equal);
     };
 
-    if did_share_raft_log_before_difference(earlier, later, &difference, progress)? {
+    if have_common_writes(earlier, later, &difference, progress)? {
         Ok(DataComparison::Different(difference))
     } else {
         Ok(DataComparison::Unknown)
@@ -120,7 +121,7 @@ pub(super) fn compare_without_wal(
 /// Whether this library made one of the two dbs from the other, possibly with only some keys or
 /// revisions, so that a difference does not show divergence. Such a copy keeps the consistent index
 /// and the bbolt transaction id.
-fn is_one_exported_from_other(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
+fn are_original_and_export(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
     let bolt_txid = |db: ComparedDb<'_, '_>| db.content.store.db().meta().txid;
     let is_either_rewritten =
         a.raft.looks_rewritten_by_etcdsnap || b.raft.looks_rewritten_by_etcdsnap;
@@ -134,7 +135,7 @@ fn is_one_exported_from_other(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> b
 /// more new revisions than entries. At the same index it then compares the other buckets, unless
 /// there is no term (etcd 3.4), where the index is unreliable. If compaction left no shared
 /// revision, it compares the keys' create revisions.
-fn find_difference_not_due_to_lag(
+fn find_difference_beyond_lag(
     earlier: ComparedDb<'_, '_>,
     later: ComparedDb<'_, '_>,
     progress: &dyn Progress,
@@ -159,14 +160,14 @@ fn find_difference_not_due_to_lag(
 
     let are_shared_revisions_compacted = new_keys.compact_revision() > old_keys.current_revision();
     let mut differing_keys = Vec::new();
-    if entries_between == 0 && earlier.raft.is_from_release_that_stores_exact_index() {
+    if entries_between == 0 && earlier.raft.has_exact_index() {
         differing_keys =
             records::differing_non_key_records(&earlier.content.store, &later.content.store)?;
         // A recovery writes its snapshot without the alarms.
         let is_dropped_by_recovery = |key: &[u8]| key.starts_with(bucket::ALARM.as_bytes());
         differing_keys.retain(|key| !is_dropped_by_recovery(key));
     } else if are_shared_revisions_compacted {
-        differing_keys = keys_with_conflicting_create_revision(old_keys, new_keys, progress)?;
+        differing_keys = conflicting_creations(old_keys, new_keys, progress)?;
     }
 
     Ok(difference_in_keys(differing_keys, old_keys.current_revision()))
@@ -175,7 +176,7 @@ fn find_difference_not_due_to_lag(
 /// The live keys of `new` that `old` must have too, going by their create revision, but that it
 /// lacks or created at another revision. This shows divergence even after `new` has compacted all
 /// revisions of `old`.
-fn keys_with_conflicting_create_revision(
+fn conflicting_creations(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -207,7 +208,7 @@ fn keys_with_conflicting_create_revision(
 /// at which the new log began. So the last shared revision must lie clearly above the estimated
 /// start of the log. The margins are heuristics, and a smaller one is enough if the later db also
 /// has the last put of the earlier one.
-fn did_share_raft_log_before_difference(
+fn have_common_writes(
     earlier: ComparedDb<'_, '_>,
     later: ComparedDb<'_, '_>,
     difference: &Difference,
@@ -219,7 +220,7 @@ fn did_share_raft_log_before_difference(
     let last_revision_before_difference =
         difference.first_revision.map(|first| first.saturating_sub(1));
     let is_uncompacted = |revision: i64| revision > compact_revision;
-    let shared_by_live_keys = || last_revision_shared_by_live_keys(old_keys, new_keys, progress);
+    let shared_by_live_keys = || last_shared_live_revision(old_keys, new_keys, progress);
     let last_shared_revision = match last_revision_before_difference {
         Some(revision) if is_uncompacted(revision) => revision,
         Some(compacted_revision) => shared_by_live_keys()?.min(compacted_revision),
@@ -231,37 +232,32 @@ fn did_share_raft_log_before_difference(
     let looks_restored = min_revision_at_log_start > EMPTY_STORE_REVISION;
     if !looks_restored {
         let share_a_write = last_shared_revision > EMPTY_STORE_REVISION;
-        let may_compaction_hide_shared_writes = compact_revision > 0;
-        return Ok(share_a_write
-            || (may_compaction_hide_shared_writes
-                && did_last_put_of_earlier_db_reach_later_db(earlier, later)?));
+        let may_be_compacted_away = compact_revision > 0;
+        return Ok(share_a_write || (may_be_compacted_away && is_last_put_shared(earlier, later)?));
     }
 
     let do_share_writes_since_restore =
-        last_shared_revision > estimate_max_revision_at_log_start(earlier.raft, later.raft);
+        last_shared_revision > estimate_max_start_revision(earlier.raft, later.raft);
     if do_share_writes_since_restore {
         return Ok(true);
     }
 
     let may_share_writes_since_restore = last_shared_revision
         > min_revision_at_log_start.saturating_add(START_REVISION_ESTIMATION_ERROR);
-    Ok(may_share_writes_since_restore && did_last_put_of_earlier_db_reach_later_db(earlier, later)?)
+    Ok(may_share_writes_since_restore && is_last_put_shared(earlier, later)?)
 }
 
-/// For two dbs of which at least one looks restored.
-fn estimate_max_revision_at_log_start(
-    earlier: &PositionInRaftLog,
-    later: &PositionInRaftLog,
-) -> i64 {
+/// Estimates the highest revision at which the log can have begun, for two dbs of which at least
+/// one looks restored.
+fn estimate_max_start_revision(earlier: &PositionInRaftLog, later: &PositionInRaftLog) -> i64 {
     const ASSUMED_MAX_RATIO_TO_LOWER_BOUND: i64 = 3;
     const ASSUMED_INITIAL_NON_WRITE_ENTRIES: u64 = 8;
     const ASSUMED_ENTRIES_PER_NON_WRITE: u64 = 8;
 
     let lower_bound = earlier.min_revision_at_log_start.max(later.min_revision_at_log_start);
-    let do_both_dbs_suggest_restore = earlier.has_more_revisions_than_entries_explain()
-        && later.has_more_revisions_than_entries_explain();
-    let may_one_db_have_applied_entries_twice = !do_both_dbs_suggest_restore;
-    if may_one_db_have_applied_entries_twice {
+    let both_look_restored = earlier.has_excess_revisions() && later.has_excess_revisions();
+    if !both_look_restored {
+        // The other explanation is that one db has applied entries twice.
         return lower_bound
             .saturating_mul(ASSUMED_MAX_RATIO_TO_LOWER_BOUND)
             .saturating_add(START_REVISION_ESTIMATION_ERROR);
@@ -276,7 +272,7 @@ fn estimate_max_revision_at_log_start(
 /// The highest revision at which the live keys show that both dbs made the same write, or 1 if they
 /// show none. An identical record proves its mod revision. A key that was updated since in one db
 /// still proves its create revision.
-fn last_revision_shared_by_live_keys(
+fn last_shared_live_revision(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -305,7 +301,7 @@ fn last_revision_shared_by_live_keys(
 /// Whether the last record of `earlier` is a put whose key and value are also among the last
 /// records of `later`, no more revisions from its end than there are raft entries between the two.
 /// That suggests that both followed one log, even if they number their revisions differently.
-fn did_last_put_of_earlier_db_reach_later_db(
+fn is_last_put_shared(
     earlier: ComparedDb<'_, '_>,
     later: ComparedDb<'_, '_>,
 ) -> Result<bool, Error> {

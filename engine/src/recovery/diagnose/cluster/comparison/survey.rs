@@ -7,11 +7,10 @@ use super::{
     contents::Contents,
     facts::{Conf, Facts, LogFacts, Position},
     history::relate_inputs,
-    kinship::group_by_cluster_and_history,
+    kinship::find_kinship,
     quorum::assess_quorum,
     unreliable_dirs::{
-        distrust_leaders_that_lost_committed_entries, distrust_voters_that_lost_committed_entries,
-        mark_unreliable_dirs,
+        distrust_rolled_back_leaders, distrust_rolled_back_voters, mark_unreliable_dirs,
     },
 };
 use crate::{
@@ -20,7 +19,7 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// Two paths with different histories.
+/// Two inputs whose histories have split, and where they did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Parting {
     pub one: InputIndex,
@@ -30,7 +29,7 @@ pub struct Parting {
     pub at: Option<u64>,
 }
 
-/// The relation between all paths.
+/// Whether the inputs belong together: how they divide into clusters and histories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kinship {
     /// A single path, or members of one cluster with one history.
@@ -104,6 +103,7 @@ impl Standing {
         matches!(self.discount, Some(Discount::Older(_)))
     }
 
+    /// Whether the dir is shown to lack entries, votes or terms that its member once wrote.
     pub(crate) fn has_lost_raft_state(&self) -> bool {
         matches!(self.discount, Some(Discount::RolledBack | Discount::Forgetful))
     }
@@ -148,20 +148,21 @@ pub struct Quorum {
     pub committed: u64,
 }
 
-/// The committed entries that a path proves: all of its entries up to an index.
+/// The last entry that any input proves to be committed, and that input. A recovery should reach
+/// at least this entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Floor {
+pub struct ProvenCommit {
     pub input: InputIndex,
     /// Index of the last committed entry.
     pub index: u64,
 }
 
-impl Floor {
+impl ProvenCommit {
     /// Finds the highest raft index that any input proves to be committed, and the first input that
     /// proves it. A recovery should reach at least this index, which is 0 without any log. A db
     /// proves all entries in it, because only committed entries are applied, even if its WAL has
     /// lost them since.
-    fn highest_proven_commit(facts: &[Facts]) -> Self {
+    fn highest(facts: &[Facts]) -> Self {
         let proven_commits = facts.with_input_indexes().filter_map(|(input, input_facts)| {
             let commit_index = input_facts.proven_commit_index()?;
             Some(Self { input, index: commit_index })
@@ -171,12 +172,7 @@ impl Floor {
     }
 
     /// Whether the log of `input`, read up to `last_index`, has every entry known to be committed.
-    pub(super) fn are_committed_entries_in_log(
-        self,
-        facts: &[Facts],
-        input: InputIndex,
-        last_index: u64,
-    ) -> bool {
+    pub(super) fn is_reached_by(self, facts: &[Facts], input: InputIndex, last_index: u64) -> bool {
         let commit_index = self.index;
         let input_proving_commit = self.input;
         if last_index < commit_index {
@@ -185,12 +181,12 @@ impl Floor {
 
         input == input_proving_commit
             || relate_inputs(facts, input_proving_commit, input)
-                .is_some_and(|relation| relation.is_one_history_agreeing_up_to(commit_index))
+                .is_some_and(|relation| relation.agrees_up_to(commit_index))
     }
 }
 
-/// Higher is better. Proven committed entries take precedence over raft's comparison, which assumes
-/// that no log has lost anything.
+/// How up-to-date a log is; higher is better. Having every entry that is known to be committed
+/// takes precedence over raft's comparison, which assumes that no log has lost anything.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LogRank {
     has_all_committed: bool,
@@ -202,7 +198,7 @@ pub(super) struct LogRank {
 struct RecoveryRank {
     has_all_committed: bool,
     /// If intact WALs contain every acknowledged entry, a damaged WAL cannot be better.
-    is_intact_when_intact_wals_suffice: bool,
+    is_intact_and_sufficient: bool,
     last_recoverable_entry: Position,
     is_current_copy: bool,
     is_wal_intact: bool,
@@ -213,7 +209,7 @@ struct RecoveryRank {
 /// The comparison of all logs. It never changes, and does not choose what to recover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survey {
-    floor: Floor,
+    floor: ProvenCommit,
     kinship: Kinship,
     quorum: Option<Quorum>,
     standings: Vec<Standing>,
@@ -228,23 +224,23 @@ impl Survey {
     /// Groups the inputs by cluster and history. The differences in their `contents` can reveal
     /// separate histories where the logs do not overlap. Only one history has a quorum.
     pub fn with_contents(facts: &[Facts], contents: &Contents) -> Self {
-        let kinship = group_by_cluster_and_history(facts, contents);
+        let kinship = find_kinship(facts, contents);
         let mut survey = Self::without_quorum(kinship, facts.len());
         if !survey.has_single_history() {
             return survey;
         }
 
         mark_unreliable_dirs(facts, &mut survey.standings);
-        survey.floor = Floor::highest_proven_commit(facts);
+        survey.floor = ProvenCommit::highest(facts);
 
-        let newest_input = survey.find_input_with_newest_log(facts);
+        let newest_input = survey.find_newest_log(facts);
         if let Some(newest_input) = newest_input.and_then(|input| facts.for_input(input))
             && let Some(newest_log) = &newest_input.log
         {
             let standings = &mut survey.standings;
             assign_roles(facts, standings, &newest_log.conf);
-            distrust_leaders_that_lost_committed_entries(facts, standings, &newest_log.conf);
-            distrust_voters_that_lost_committed_entries(facts, standings, survey.floor, newest_log);
+            distrust_rolled_back_leaders(facts, standings, &newest_log.conf);
+            distrust_rolled_back_voters(facts, standings, survey.floor, newest_log);
             survey.quorum = Some(assess_quorum(facts, standings, newest_input, newest_log));
         }
 
@@ -256,7 +252,7 @@ impl Survey {
         // Until its log is compared, an input does not count, as if the log were unreadable.
         let unchecked = Standing { role: Role::Unknown, discount: Some(Discount::Log) };
         let standings = vec![unchecked; input_count];
-        Self { floor: Floor::default(), kinship, quorum: None, standings }
+        Self { floor: ProvenCommit::default(), kinship, quorum: None, standings }
     }
 
     pub fn kinship(&self) -> &Kinship {
@@ -277,22 +273,25 @@ impl Survey {
         self.kinship == Kinship::One
     }
 
+    /// Ranks the log of `input`, read up to `last_entry`, by how up-to-date it is.
     pub(super) fn rank_log_by_recency(
         &self,
         facts: &[Facts],
         input: InputIndex,
         last_entry: Position,
     ) -> LogRank {
-        let has_all_committed =
-            self.floor.are_committed_entries_in_log(facts, input, last_entry.index);
+        let has_all_committed = self.floor.is_reached_by(facts, input, last_entry.index);
         LogRank { has_all_committed, last_entry }
     }
 
-    pub(super) fn do_intact_wals_overlap_every_majority(&self) -> bool {
+    /// Whether every majority includes a voter whose complete WAL is available, so that these WALs
+    /// contain every acknowledged entry.
+    pub(super) fn do_wals_cover_quorum(&self) -> bool {
         self.quorum.as_ref().is_some_and(|quorum| quorum.complete)
     }
 
-    fn find_input_with_newest_log(&self, facts: &[Facts]) -> Option<InputIndex> {
+    /// Returns the input with the most up-to-date log, or `None` if no input has a WAL.
+    fn find_newest_log(&self, facts: &[Facts]) -> Option<InputIndex> {
         // The members in a db without a WAL only count if there is also a WAL. Otherwise it could
         // be a snapshot from anywhere.
         let has_any_wal = facts.iter().any(|input| input.wal_facts().is_some());
@@ -300,7 +299,7 @@ impl Survey {
             return None;
         }
 
-        first_input_with_highest_rank(facts, |input| {
+        highest_ranked_input(facts, |input| {
             let last_entry = facts.for_input(input)?.log.as_ref()?.last_entry_in_wal_or_db();
             Some(self.rank_log_by_recency(facts, input, last_entry))
         })
@@ -320,11 +319,12 @@ impl Survey {
             return None;
         }
 
-        first_input_with_highest_rank(facts, |input| {
+        highest_ranked_input(facts, |input| {
             if is_allowed(input) { self.rank_for_recovery(facts, input) } else { None }
         })
     }
 
+    /// Returns `None` if the input has no usable db or no applied index.
     fn rank_for_recovery(&self, facts: &[Facts], input: InputIndex) -> Option<RecoveryRank> {
         let dir = facts.for_input(input)?;
         let last_recoverable_entry = dir.last_recoverable_entry()?;
@@ -332,21 +332,17 @@ impl Survey {
             standing.has_lost_raft_state() || standing.has_newer_dir_of_same_member()
         });
 
-        let verdict_counting_healthy_as_recoverable = dir.verdict().max(Some(Verdict::Recoverable));
+        // A healthy dir ranks no higher than a recoverable one.
+        let verdict = dir.verdict().max(Some(Verdict::Recoverable));
 
         Some(RecoveryRank {
-            has_all_committed: self.floor.are_committed_entries_in_log(
-                facts,
-                input,
-                last_recoverable_entry.index,
-            ),
-            is_intact_when_intact_wals_suffice: self.do_intact_wals_overlap_every_majority()
-                && dir.is_wal_intact(),
+            has_all_committed: self.floor.is_reached_by(facts, input, last_recoverable_entry.index),
+            is_intact_and_sufficient: self.do_wals_cover_quorum() && dir.is_wal_intact(),
             last_recoverable_entry,
             is_current_copy: !is_outdated_copy,
             is_wal_intact: dir.is_wal_intact(),
             replays_normally: dir.is_recovered_from_own_db_and_wal() && !dir.db_contradicts_wal(),
-            verdict: Reverse(verdict_counting_healthy_as_recoverable),
+            verdict: Reverse(verdict),
         })
     }
 }
@@ -366,8 +362,9 @@ fn assign_roles(facts: &[Facts], standings: &mut [Standing], conf: &Conf) {
     }
 }
 
-/// An input without a rank is never returned.
-fn first_input_with_highest_rank<R: Ord>(
+/// Returns the input with the highest rank, and the first among equals. An input without a rank is
+/// never returned.
+fn highest_ranked_input<R: Ord>(
     facts: &[Facts],
     rank_of: impl Fn(InputIndex) -> Option<R>,
 ) -> Option<InputIndex> {

@@ -4,22 +4,24 @@
 use super::{
     facts::{BOOTSTRAP_TERM, Conf, Facts, LogFacts, Position},
     log_facts::{Proposer, RaftVote},
-    survey::{Discount, Floor, Standing},
+    survey::{Discount, ProvenCommit, Standing},
 };
 use crate::{
     base::{collections::CollectTree, ids::MemberId},
     recovery::input_index::{InputIndex, PerInput},
 };
 
+/// Records in `standings`, for each input, the reason to distrust its WAL, if there is one.
 pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) {
     for ((input, dir), standing) in facts.with_input_indexes().zip(standings) {
         standing.discount = find_reason_to_distrust(facts, input, dir);
     }
 }
 
+/// Returns why the WAL of `dir` does not count: it is damaged, another dir of the same member is or
+/// may be newer, or the member has lost raft state.
 fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> Option<Discount> {
-    let damaged_wal = Discount::Log;
-    let mut reason = if dir.is_wal_intact() { None } else { Some(damaged_wal) };
+    let mut reason = if dir.is_wal_intact() { None } else { Some(Discount::Log) };
 
     for (other_input, other_dir) in facts.with_input_indexes() {
         let is_same_member = dir.member.is_some() && other_dir.member == dir.member;
@@ -30,30 +32,30 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
         // If two dirs are equal, use the first one.
         let is_other_preferred = raft_progress(other_dir) > raft_progress(dir)
             || (raft_progress(other_dir) == raft_progress(dir) && other_input < input);
-        let may_damage_hide_that_other_is_newer =
-            other_dir.log.is_some() && !other_dir.is_wal_intact();
+        let may_other_be_newer = other_dir.log.is_some() && !other_dir.is_wal_intact();
         if is_other_preferred {
             reason = Some(Discount::Older(other_input));
-        } else if may_damage_hide_that_other_is_newer && reason.is_none() {
+        } else if may_other_be_newer && reason.is_none() {
             reason = Some(Discount::Doubtful(other_input));
         }
     }
 
-    let wiped_or_rolled_back = Discount::Forgetful;
-    if reason.is_none() && has_lost_raft_state_that_still_matters(facts, dir) {
-        reason = Some(wiped_or_rolled_back);
+    if reason.is_none() && has_relevant_state_loss(facts, dir) {
+        reason = Some(Discount::Forgetful);
     }
 
     reason
 }
 
-fn has_lost_raft_state_that_still_matters(facts: &[Facts], dir: &Facts) -> bool {
+/// Whether the logs show that `dir` lacks votes, terms or entries that its member wrote. The loss
+/// does not matter once the member has caught up with a quorum of intact voters.
+fn has_relevant_state_loss(facts: &[Facts], dir: &Facts) -> bool {
     let Some(member) = dir.member else { return false };
     let Some(wal) = dir.wal_facts() else { return false };
 
-    let has_lost_raft_state = do_member_requests_prove_wal_incomplete(facts, member, wal)
-        || has_lost_own_vote(facts, member, wal);
-    has_lost_raft_state && !has_caught_up_with_intact_quorum(facts, member, wal)
+    let has_lost_raft_state =
+        do_proposals_show_loss(facts, member, wal) || has_lost_own_vote(facts, member, wal);
+    has_lost_raft_state && !has_caught_up_with_quorum(facts, member, wal)
 }
 
 /// Orders the copies of one member's data dir. Higher is newer.
@@ -81,8 +83,8 @@ fn all_logs(facts: &[Facts]) -> impl Iterator<Item = &LogFacts> {
     facts.iter().filter_map(|input| input.log.as_ref())
 }
 
-/// A member writes its own vote before it asks others for theirs. A dir without that vote is an
-/// older copy, or was wiped.
+/// Whether some log has a vote for `member` that its own WAL should have, but lacks. A member
+/// writes its own vote before it asks others for theirs, so the dir is an older copy, or was wiped.
 fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
     let all_votes = all_logs(facts).flat_map(LogFacts::recorded_votes);
     let mut votes_for_member =
@@ -94,13 +96,11 @@ fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -
     })
 }
 
+/// Whether the requests that `member` proposed show that its WAL has lost a term or an entry.
+///
 /// To propose an entry, a member must know a leader, whose term it writes before. And a server only
 /// accepts clients after it has applied the entry that publishes its attributes.
-fn do_member_requests_prove_wal_incomplete(
-    facts: &[Facts],
-    member: MemberId,
-    member_wal: &LogFacts,
-) -> bool {
+fn do_proposals_show_loss(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
     // A request id names its proposer only by the low 16 bits of the member id.
     let member_id_low_bits = member.0 as u16;
     let member_ids = member_wal.conf.sorted_member_ids();
@@ -115,20 +115,18 @@ fn do_member_requests_prove_wal_incomplete(
 
     all_logs(facts).filter_map(|log| log.proposers.get(&member_id_low_bits)).any(|proposer| {
         let Proposer { term: first_proposal_term, applied: proven_applied_index, .. } = *proposer;
-        let wal_lacks_term_of_first_proposal = member_wal.has_all_records
+        let wal_lacks_term = member_wal.has_all_records
             && first_proposal_term > BOOTSTRAP_TERM
             && first_election_term.is_none_or(|term| first_proposal_term < term);
         let wal_lacks_applied_entry =
             proven_applied_index > member_wal.last_entry_in_wal_or_db().index;
-        wal_lacks_term_of_first_proposal || wal_lacks_applied_entry
+        wal_lacks_term || wal_lacks_applied_entry
     })
 }
 
-fn has_caught_up_with_intact_quorum(
-    facts: &[Facts],
-    member: MemberId,
-    member_wal: &LogFacts,
-) -> bool {
+/// Whether the other voters with an intact WAL form a majority, and `member_wal` reaches the
+/// highest commit index of all logs.
+fn has_caught_up_with_quorum(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
     let other_intact_voters = facts
         .iter()
         .filter(|dir| dir.wal_facts().is_some() && dir.is_wal_intact())
@@ -146,7 +144,7 @@ fn has_caught_up_with_intact_quorum(
 
 /// Marks the data dir of a leader that lacks an entry of its own term which another log knows to be
 /// committed. A leader sends a commit index only after it has written the entries up to there.
-pub(super) fn distrust_leaders_that_lost_committed_entries(
+pub(super) fn distrust_rolled_back_leaders(
     facts: &[Facts],
     standings: &mut [Standing],
     conf: &Conf,
@@ -171,6 +169,7 @@ pub(super) fn distrust_leaders_that_lost_committed_entries(
     }
 }
 
+/// Counts the distinct voters of `conf` whose log records `vote`.
 fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize {
     let voter_dirs = facts.iter().filter(|dir| dir.is_voter_in(conf));
     let dirs_with_vote =
@@ -181,19 +180,18 @@ fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize 
 /// Marks the voters that lack committed entries, if the other voters are too few to have committed
 /// them. At least one of these dirs must then be an older copy or have lost the end of its WAL, so
 /// none of them counts.
-pub(super) fn distrust_voters_that_lost_committed_entries(
+pub(super) fn distrust_rolled_back_voters(
     facts: &[Facts],
     standings: &mut [Standing],
-    proven_commit: Floor,
+    proven_commit: ProvenCommit,
     newest_log: &LogFacts,
 ) {
     let mut lagging_dirs = Vec::new();
-    for ((input, facts_of_dir), standing) in facts.with_input_indexes().zip(standings) {
-        let Some(log) = &facts_of_dir.log else { continue };
-        if standing.is_wal_trusted()
-            && !proven_commit.are_committed_entries_in_log(facts, input, log.last().index)
+    for ((input, dir_facts), standing) in facts.with_input_indexes().zip(standings) {
+        let Some(log) = &dir_facts.log else { continue };
+        if standing.is_wal_trusted() && !proven_commit.is_reached_by(facts, input, log.last().index)
         {
-            lagging_dirs.push(LaggingDir { facts: facts_of_dir, standing });
+            lagging_dirs.push(LaggingDir { facts: dir_facts, standing });
         }
     }
 

@@ -28,10 +28,8 @@ impl Survey {
         for split in splits {
             let entries_since_split = |holding_input, lacking_input| {
                 // Without a common beginning, each may lack all that clients wrote to the other.
-                let known_split_index = split.at;
-                let first_index = known_split_index
-                    .or_else(|| first_index_that_clients_may_have_written(facts, holding_input))?;
-                log_tail_missing_from_other_input(facts, holding_input, lacking_input, first_index)
+                let first_index = split.at.or_else(|| first_client_index(facts, holding_input))?;
+                unshared_tail(facts, holding_input, lacking_input, first_index)
             };
 
             ranges.extend(entries_since_split(split.one, split.other));
@@ -42,13 +40,17 @@ impl Survey {
     }
 }
 
-fn first_index_that_clients_may_have_written(facts: &[Facts], input: InputIndex) -> Option<u64> {
+/// Returns the first index in the WAL of `input` that a client may have written, which excludes the
+/// entries of a restore. Returns `None` if the WAL has no entries.
+fn first_client_index(facts: &[Facts], input: InputIndex) -> Option<u64> {
     let log = facts.for_input(input)?.log.as_ref()?;
     let index_after_restore = log.restored.map_or(0, |index| index.saturating_add(1));
     log.has_entries().then_some(log.first.max(index_after_restore))
 }
 
-fn log_tail_missing_from_other_input(
+/// Describes the entries of `holding_input` from `first_index` on as missing from `lacking_input`.
+/// Returns `None` if its log ends before that index.
+fn unshared_tail(
     facts: &[Facts],
     holding_input: InputIndex,
     lacking_input: InputIndex,
