@@ -22,8 +22,9 @@ use crate::{
     input::replay::matching::writes::{can_have_written, digest},
 };
 
-/// So many matches that are consistent with each other are no accident.
+/// This many matches that are consistent with each other are taken to be no accident.
 const MIN_CONSISTENT_MATCHES: usize = 3;
+/// Number of candidates that the search for the longest sequence of matches keeps.
 const MAX_COMPETING_SEQUENCES: usize = 16;
 
 /// The revision of the store after the entry with this raft index.
@@ -35,7 +36,7 @@ pub(super) struct RevisionAtIndex {
 }
 
 impl RevisionAtIndex {
-    /// An entry creates at most one revision.
+    /// Whether both positions can be in one log, given that an entry creates at most one revision.
     pub fn is_consistent_with(self, other: Self) -> bool {
         let earlier = self.min(other);
         let later = self.max(other);
@@ -59,7 +60,7 @@ pub(super) struct RevisionAtWriteCount {
 }
 
 impl RevisionAtWriteCount {
-    /// The last applied write must have created a revision.
+    /// Returns the position before the last applied write, which must have created a revision.
     fn one_write_earlier(self) -> Self {
         Self {
             applied_write_count: self.applied_write_count - 1,
@@ -73,8 +74,9 @@ impl RevisionAtWriteCount {
 pub(super) struct WriteEntry<'w, 'a> {
     pub entry: &'w EntryRef<'a>,
     pub prediction: WritePrediction,
-    /// Includes this write.
-    min_revisions_created_so_far: i64,
+    /// Number of writes in its part, up to and including this one, that certainly create a
+    /// revision.
+    certain_revisions: i64,
 }
 
 /// A part of the joined WAL without a missing index.
@@ -82,17 +84,23 @@ pub(super) struct ContiguousWalPart<'w, 'a> {
     index_before_first: u64,
     last_index: u64,
     pub writes: Vec<WriteEntry<'w, 'a>>,
-    /// Not checked yet: a put can match a db record by accident.
+    /// The positions after the puts that match a record in a db. They are not checked yet, and a
+    /// match can be an accident.
     puts_found_in_db: Vec<RevisionAtWriteCount>,
-    /// Ascending.
+    /// The positions at which the revision is proven or guessed, ascending.
     pub inferred_revisions: Vec<RevisionAtWriteCount>,
 }
 
-pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
+/// Splits `wal` at its missing indexes, and infers the revisions in each part. The parts with the
+/// most matched puts go first, and the later ones must be consistent with them.
+///
+/// From `first_rejectable_index` on, authentication or an alarm may have made servers refuse
+/// writes.
+pub(super) fn infer_wal_revisions<'w, 'a>(
     wal: &'w JoinedWal<'a>,
     history: &[HistoryItem<'a>],
     db_commit_positions: &[RevisionAtIndex],
-    auth_or_alarm_may_reject_from_index: u64,
+    first_rejectable_index: u64,
 ) -> Vec<ContiguousWalPart<'w, 'a>> {
     let mut matcher = PutToRecordMatcher::default();
     let mut wal_parts = Vec::new();
@@ -100,7 +108,7 @@ pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
         wal_parts.push(ContiguousWalPart::new(
             wal_part_number,
             entries,
-            auth_or_alarm_may_reject_from_index,
+            first_rejectable_index,
             &mut matcher,
         ));
     }
@@ -110,18 +118,18 @@ pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
     for record in trusted_puts.filter_map(HistoryItem::key_value) {
         matcher.add_db_record(&record);
     }
-    matcher.assign_revisions_to_uniquely_matched_puts(&mut wal_parts);
+    matcher.assign_unique_matches(&mut wal_parts);
 
     let mut inferred_in_other_parts = Vec::new();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
     most_matches_first.stable_sort_by_key(|part| Reverse(part.puts_found_in_db.len()));
     for part in most_matches_first {
-        part.infer_revisions_from_commits_and_puts(db_commit_positions, &inferred_in_other_parts);
+        part.infer_revisions(db_commit_positions, &inferred_in_other_parts);
         let first_and_last =
             [part.inferred_revisions.first(), part.inferred_revisions.last()].into_iter().flatten();
         inferred_in_other_parts
             .extend(first_and_last.map(|inferred| part.raft_position(*inferred)));
-        part.extend_inferred_revisions_backwards(history);
+        part.infer_earlier_revisions(history);
     }
     wal_parts
 }
@@ -129,10 +137,11 @@ pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
 #[derive(Clone, Copy, PartialEq)]
 struct WriteLocation {
     wal_part_number: usize,
-    /// Includes this write.
+    /// Number of writes in that part, up to and including this one.
     applied_write_count: usize,
 }
 
+/// How the puts with one key, lease and value correspond to the records of the dbs.
 #[derive(Clone, Copy, PartialEq)]
 enum PutMatch {
     OnlyInWal(WriteLocation),
@@ -154,8 +163,8 @@ impl PutToRecordMatcher {
             let KeyWrite::Put(put) = write else { continue };
             let content_digest = digest(&put.key, put.lease, &put.value);
             let put_match = self.matches_by_digest.entry(content_digest).or_insert(only_this_entry);
-            let does_other_entry_put_same_content = *put_match != only_this_entry;
-            if does_other_entry_put_same_content {
+            let is_repeated = *put_match != only_this_entry;
+            if is_repeated {
                 *put_match = PutMatch::Ambiguous;
             }
         }
@@ -171,10 +180,9 @@ impl PutToRecordMatcher {
         };
     }
 
-    fn assign_revisions_to_uniquely_matched_puts(
-        self,
-        wal_parts: &mut [ContiguousWalPart<'_, '_>],
-    ) {
+    /// Gives each WAL part the revisions of its puts whose content occurs in exactly one entry and
+    /// one record.
+    fn assign_unique_matches(self, wal_parts: &mut [ContiguousWalPart<'_, '_>]) {
         for put_match in self.matches_by_digest.into_values() {
             let PutMatch::Unique { write, revision } = put_match else { continue };
             let after_put = RevisionAtWriteCount {
@@ -188,28 +196,29 @@ impl PutToRecordMatcher {
 }
 
 impl<'w, 'a> ContiguousWalPart<'w, 'a> {
+    /// Predicts the outcome of each write in `entries`, and adds its puts to `matcher`.
     fn new(
         wal_part_number: usize,
         entries: &'w [EntryRef<'a>],
-        auth_or_alarm_may_reject_from_index: u64,
+        first_rejectable_index: u64,
         matcher: &mut PutToRecordMatcher,
     ) -> Self {
         let mut writes = Vec::new();
         let mut predictor = NewRevisionPredictor::default();
-        let mut min_revisions_created_so_far = 0;
+        let mut certain_revisions = 0;
 
         for entry in entries {
             let Some(request) = entry.request() else { continue };
-            let may_be_refused_on_apply = entry.index >= auth_or_alarm_may_reject_from_index;
+            let may_be_refused_on_apply = entry.index >= first_rejectable_index;
             let prediction = predictor.simulate_request(&request, may_be_refused_on_apply);
             if !request.may_create_revision() {
                 continue;
             }
 
             if prediction.certainly_creates_revision {
-                min_revisions_created_so_far += 1;
+                certain_revisions += 1;
             }
-            writes.push(WriteEntry { entry, prediction, min_revisions_created_so_far });
+            writes.push(WriteEntry { entry, prediction, certain_revisions });
             matcher.add_wal_puts(
                 &request,
                 WriteLocation { wal_part_number, applied_write_count: writes.len() },
@@ -225,7 +234,8 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         }
     }
 
-    /// Uses the last raft index at which the store still had that revision.
+    /// Converts `inferred` to a raft position, using the last index at which the store still had
+    /// that revision.
     pub fn raft_position(&self, inferred: RevisionAtWriteCount) -> RevisionAtIndex {
         let index = match self.writes.get(inferred.applied_write_count) {
             Some(next_write) => next_write.entry.index.saturating_sub(1),
@@ -238,10 +248,8 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         }
     }
 
-    fn to_write_count_if_in_this_part(
-        &self,
-        position: RevisionAtIndex,
-    ) -> Option<RevisionAtWriteCount> {
+    /// Converts a raft position to a count of writes. Returns `None` if it lies outside this part.
+    fn to_write_count(&self, position: RevisionAtIndex) -> Option<RevisionAtWriteCount> {
         let RevisionAtIndex { index, revision, is_revision_guessed } = position;
         if !(self.index_before_first..=self.last_index).contains(&index) {
             return None;
@@ -256,37 +264,31 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
     }
 
     fn min_revisions_created_up_to(&self, inferred: RevisionAtWriteCount) -> i64 {
-        self.last_applied_write(inferred).map_or(0, |write| write.min_revisions_created_so_far)
+        self.last_applied_write(inferred).map_or(0, |write| write.certain_revisions)
     }
 
     /// Whether the writes between the two can have created the revisions between them.
-    pub fn can_writes_explain_revisions_between(
-        &self,
-        from: RevisionAtWriteCount,
-        to: RevisionAtWriteCount,
-    ) -> bool {
+    pub fn can_lead_between(&self, from: RevisionAtWriteCount, to: RevisionAtWriteCount) -> bool {
         if from.applied_write_count > to.applied_write_count {
             return false;
         }
 
         let write_count = (to.applied_write_count - from.applied_write_count) as i64;
-        let writes_certain_to_create_revision =
+        let min_new_revisions =
             self.min_revisions_created_up_to(to) - self.min_revisions_created_up_to(from);
         let new_revision_count = to.revision - from.revision;
-        (writes_certain_to_create_revision..=write_count).contains(&new_revision_count)
+        (min_new_revisions..=write_count).contains(&new_revision_count)
     }
 
-    /// Uses the db commits within this part, and the longest sequence of matched puts that
-    /// contradicts no db commit and no other part.
-    fn infer_revisions_from_commits_and_puts(
+    /// Sets `inferred_revisions` from the db commits within this part, and the longest sequence of
+    /// matched puts that contradicts no db commit and no other part.
+    fn infer_revisions(
         &mut self,
         db_commit_positions: &[RevisionAtIndex],
         inferred_in_other_parts: &[RevisionAtIndex],
     ) {
         let at_db_commits = Vec::from_iter(
-            db_commit_positions
-                .iter()
-                .filter_map(|position| self.to_write_count_if_in_this_part(*position)),
+            db_commit_positions.iter().filter_map(|position| self.to_write_count(*position)),
         );
 
         let mut puts_found_in_db = std::mem::take(&mut self.puts_found_in_db);
@@ -295,8 +297,8 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         puts_found_in_db.retain(|&put| {
             let position = self.raft_position(put);
             let can_precede_or_follow_put = |&commit: &RevisionAtWriteCount| {
-                self.can_writes_explain_revisions_between(commit, put.one_write_earlier())
-                    || self.can_writes_explain_revisions_between(put, commit)
+                self.can_lead_between(commit, put.one_write_earlier())
+                    || self.can_lead_between(put, commit)
             };
             db_commit_positions
                 .iter()
@@ -318,6 +320,8 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         self.inferred_revisions.dedup();
     }
 
+    /// Searches greedily for the longest sequence of matched puts in which the writes between each
+    /// two can explain their revisions. `puts_found_in_db` must be sorted.
     fn longest_consistent_sequence(
         &self,
         puts_found_in_db: Vec<RevisionAtWriteCount>,
@@ -327,9 +331,7 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         for after_put in puts_found_in_db {
             let before_put = after_put.one_write_earlier();
             let extensible = sequences.iter_mut().find(|sequence| {
-                sequence.last().is_some_and(|last| {
-                    self.can_writes_explain_revisions_between(*last, before_put)
-                })
+                sequence.last().is_some_and(|last| self.can_lead_between(*last, before_put))
             });
             match extensible {
                 Some(sequence) => sequence.push(after_put),
@@ -343,17 +345,20 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         sequences.into_iter().next().unwrap_or_default()
     }
 
-    fn extend_inferred_revisions_backwards(&mut self, history: &[HistoryItem<'a>]) {
+    /// Infers the revisions before the earliest inferred one, one write at a time.
+    fn infer_earlier_revisions(&mut self, history: &[HistoryItem<'a>]) {
         self.inferred_revisions.reverse();
         while let Some(&earliest) = self.inferred_revisions.last()
-            && let Some(previous) = self.infer_revision_one_write_earlier(earliest, history)
+            && let Some(previous) = self.infer_previous_revision(earliest, history)
         {
             self.inferred_revisions.push(previous);
         }
         self.inferred_revisions.reverse();
     }
 
-    fn infer_revision_one_write_earlier(
+    /// Infers the revision before the last write of `after_write`, by deciding whether that write
+    /// created one. Returns `None` at the start of the part, or at the empty store.
+    fn infer_previous_revision(
         &self,
         after_write: RevisionAtWriteCount,
         history: &[HistoryItem<'a>],
@@ -371,8 +376,8 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         let created_revision = prediction.certainly_creates_revision
             || matches_db_record.unwrap_or(prediction.likely_creates_revision);
         // A match proves nothing, because an earlier write may have had the same content.
-        let does_db_record_contradict_request = matches_db_record == Some(false);
-        let is_proven = prediction.certainly_creates_revision || does_db_record_contradict_request;
+        let is_contradicted = matches_db_record == Some(false);
+        let is_proven = prediction.certainly_creates_revision || is_contradicted;
 
         Some(RevisionAtWriteCount {
             applied_write_count: after_write.applied_write_count - 1,

@@ -28,8 +28,10 @@ use crate::{
 };
 
 const META_PAGE_COUNT: u64 = 2;
-const FIRST_TXID_AFTER_BBOLT_INIT: TxId = TxId(2);
+const FIRST_TXID: TxId = TxId(2);
 
+/// Builds the db at the start of the plan's replay. It is an overlay on the file of the base copy,
+/// with new meta pages, and with all other new pages after the last reusable leaf.
 pub(super) fn build_db_at_replay_start(
     merged: &MergedDbsAndWals<'_, '_>,
     plan: &DbRebuildPlan<'_>,
@@ -62,7 +64,7 @@ pub(super) fn build_db_at_replay_start(
     }
     let written = writer.finish()?;
 
-    let [first_meta, second_meta] = written.metas(FIRST_TXID_AFTER_BBOLT_INIT)?;
+    let [first_meta, second_meta] = written.metas(FIRST_TXID)?;
     let new_pages = written.get_ref().get_ref().as_slice();
     let new_pages_offset = first_new_page * page_bytes;
     let writes = [(new_pages_offset, new_pages), (0, &first_meta), (page_bytes, &second_meta)];
@@ -76,11 +78,13 @@ pub(super) fn build_db_at_replay_start(
     base_file.overlaid(kept_bytes, &writes).map_err(member::Error::Apply)
 }
 
+/// Returns the first page after all `leaves`, or after the meta pages if there are none.
 fn first_page_after_leaves(db: &SalvagedContents<'_>, leaves: &[PageId]) -> u64 {
     let last_leaf = leaves.iter().max().and_then(|page| db.pages.leaf(*page, db.pages.count()));
     last_leaf.map_or(META_PAGE_COUNT, |leaf| leaf.page.0 + db.pages.pages_of(leaf.bytes().len()))
 }
 
+/// Returns all buckets of `plan`, with an empty bucket `key` and with its compact revisions.
 fn buckets_without_key_records(plan: &DbRebuildPlan<'_>) -> BTreeMap<Vec<u8>, Records> {
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
     buckets.extend(plan.non_key_buckets.iter().flat_map(|group| group.buckets.clone()));
@@ -100,6 +104,7 @@ fn buckets_without_key_records(plan: &DbRebuildPlan<'_>) -> BTreeMap<Vec<u8>, Re
     buckets
 }
 
+/// Stores `revision` under `key`, or removes the key if there was no compaction.
 fn set_compact_revision(meta_bucket: &mut Records, key: &str, revision: i64) {
     if revision > 0 {
         meta_bucket.insert(key.into(), Revision { main: revision, sub: 0 }.encode().to_vec());
@@ -136,6 +141,8 @@ impl<'a> ReusableLeaf<'a> {
     }
 }
 
+/// Writes `records` in order. Where the next ones are exactly the content of one of the `leaves`,
+/// that page is linked instead of being written again.
 fn write_records_reusing_leaves<'a>(
     writer: &mut BucketWriter<'_, Cursor<Vec<u8>>>,
     records: &[&HistoryItem<'a>],
@@ -162,6 +169,8 @@ fn write_records_reusing_leaves<'a>(
     Ok(())
 }
 
+/// Whether the first `records` are those of `leaf`. They are compared by address, so each must have
+/// been read from that very page.
 fn starts_with_records_of_leaf(records: &[&HistoryItem<'_>], leaf: &salvage::Found<'_>) -> bool {
     let borrowed_from_leaf =
         leaf.items().zip(records).filter(|(in_leaf, item)| match item.content {
@@ -178,7 +187,8 @@ pub(super) struct ReplayResult {
     pub committed_revision: i64,
 }
 
-/// Brings each bucket of `start_db` to the end of `plan`.
+/// Brings each bucket of `start_db` to the end of `plan`. The groups of buckets can be at different
+/// raft indexes, so an entry is only applied if the group that it changes lacks it.
 pub(super) fn replay_joined_wal(
     start_db: &Source,
     merged: &MergedDbsAndWals<'_, '_>,
@@ -206,7 +216,7 @@ pub(super) fn replay_joined_wal(
     for entry in merged.wal.entries_between(oldest_applied_index, plan.last_index) {
         progress.go_on()?;
         let decoded = Decoded::from_entry(entry);
-        let is_unapplied = entry.index > applied_index_of_affected_buckets(plan, &decoded);
+        let is_unapplied = entry.index > applied_index_for(plan, &decoded);
         if is_unapplied {
             state.apply(entry.index, entry.term, &decoded)?;
         }
@@ -220,8 +230,9 @@ pub(super) fn replay_joined_wal(
         }
         last_term = last_term.max(entry.term);
     }
-    let no_op_to_advance_consistent_index = Decoded::Empty;
-    state.apply(plan.last_index, last_term, &no_op_to_advance_consistent_index)?;
+
+    // An empty entry only advances the consistent index.
+    state.apply(plan.last_index, last_term, &Decoded::Empty)?;
 
     let patch = replay::patch(&db, state)?;
     Ok(ReplayResult { patch, did_keys_outlive_their_lease, committed_revision })
@@ -233,6 +244,7 @@ fn release_of_newest_copy(merged: &MergedDbsAndWals<'_, '_>) -> Line {
     newest.map_or(OLDEST_SUPPORTED_RELEASE, |copy| copy.etcd_release)
 }
 
+/// Derives raft's voters and learners from the members in the db.
 fn init_raft_config_from_members(state: &mut State<'_>) {
     let mut conf_state = ConfState::default();
     for member in state.membership().members() {
@@ -246,7 +258,8 @@ fn init_raft_config_from_members(state: &mut State<'_>) {
     state.membership_mut().begin_without_owner(&conf_state);
 }
 
-fn applied_index_of_affected_buckets(plan: &DbRebuildPlan<'_>, entry: &Decoded) -> u64 {
+/// Returns the raft index that the buckets changed by `entry` have at the start of `plan`.
+fn applied_index_for(plan: &DbRebuildPlan<'_>, entry: &Decoded) -> u64 {
     let group = NonKeyBucketGroup::changed_by(entry);
     let affected = plan.non_key_buckets.iter().find(|buckets| Some(buckets.group) == group);
     affected.map_or(plan.wal_replay_start.index, |buckets| buckets.applied_index)

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 use super::{copy::WalEntry, family::SameHistoryCopies};
 use crate::formats::pb::wire::EntryRef;
 
+/// One raft log, combined from the WALs of a family.
 #[derive(Default)]
 pub(super) struct JoinedWal<'a> {
     /// Ascending. Indexes may be missing.
@@ -18,6 +19,8 @@ pub(super) struct JoinedWal<'a> {
 }
 
 impl<'a> JoinedWal<'a> {
+    /// Walks backwards through all WALs at once. At each index it takes the best entry that can
+    /// precede those taken so far.
     pub fn new(inputs: &SameHistoryCopies<'a>) -> Self {
         let terms = KnownTerms::collect(inputs);
         let mut cursors = Vec::new();
@@ -62,10 +65,12 @@ impl<'a> JoinedWal<'a> {
         self.entries.get(positions).unwrap_or_default()
     }
 
+    /// Returns the position of the copy that gave each of the entries in `entries_between`.
     pub fn source_copies_between(&self, after_index: u64, last_index: u64) -> &[u8] {
         &self.source_copies[self.count_up_to(after_index)..self.count_up_to(last_index)]
     }
 
+    /// Returns the ranges of indexes above `after_index` and up to `last_index` that have no entry.
     pub fn missing_indexes(
         &self,
         after_index: u64,
@@ -88,6 +93,7 @@ impl<'a> JoinedWal<'a> {
     }
 }
 
+/// The terms in a family, and how far each is known to have been committed.
 struct KnownTerms {
     commit_index_by_term: BTreeMap<u64, u64>,
     newest_term: Option<u64>,
@@ -105,7 +111,7 @@ impl KnownTerms {
             }
 
             let wal_terms = copy.wal_entries.iter().map(|wal_entry| wal_entry.entry.term);
-            let db_terms = copy.bbolt_commits_outside_free_pages().filter_map(|commit| commit.term);
+            let db_terms = copy.unfreed_commits().filter_map(|commit| commit.term);
             newest_term = newest_term.max(wal_terms.chain(db_terms).max());
         }
         Self { commit_index_by_term, newest_term }
@@ -116,6 +122,8 @@ impl KnownTerms {
         commit_index.is_some_and(|commit_index| entry.index <= *commit_index)
     }
 
+    /// Whether `entry` is from the newest known term, and lies beyond every commit index since that
+    /// term began.
     fn is_uncommitted_in_newest_term(&self, entry: &EntryRef<'_>) -> bool {
         let mut since_its_term = self.commit_index_by_term.range(entry.term..);
         Some(entry.term) == self.newest_term
@@ -123,6 +131,7 @@ impl KnownTerms {
     }
 }
 
+/// Reads the WAL of one copy from its end.
 struct BackwardCursor<'a> {
     source_copy: u8,
     unread: &'a [WalEntry<'a>],
@@ -146,6 +155,7 @@ impl<'a> BackwardCursor<'a> {
     }
 }
 
+/// The entry that one WAL offers for an index of the joined WAL.
 struct EntryCandidate<'a> {
     source_copy: u8,
     wal_entry: &'a WalEntry<'a>,
@@ -153,6 +163,9 @@ struct EntryCandidate<'a> {
 }
 
 impl EntryCandidate<'_> {
+    /// Whether this entry belongs before `later_entry`, the earliest one joined so far, by the
+    /// rules in the module's documentation. Without a `later_entry`, it would be the last entry of
+    /// the log.
     fn can_be_prepended_to(&self, later_entry: Option<&EntryRef<'_>>, terms: &KnownTerms) -> bool {
         let entry = &self.wal_entry.entry;
         let cannot_have_been_overwritten = || terms.was_committed_in_own_term(entry);
@@ -175,6 +188,7 @@ impl EntryCandidate<'_> {
         is_same_entry && is_consecutive && !next.is_separated_by_damage_from(self.wal_entry)
     }
 
+    /// Whether this entry has a higher term, or the same term and the only verified checksum.
     fn is_better_than(&self, other: &Self) -> bool {
         let rank =
             |wal_entry: &WalEntry<'_>| (wal_entry.entry.term, wal_entry.is_checksum_verified);

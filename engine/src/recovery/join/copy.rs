@@ -25,21 +25,24 @@ pub(crate) enum FileChecksum {
     Fails,
 }
 
+/// The files of one input, which may be damaged.
 pub(crate) struct InputFiles<'a> {
     pub path: &'a Path,
-    /// Without the entries of its WAL, which a later leader may have replaced.
+    /// The db file without the entries of its WAL, which a later leader may have replaced.
     pub db: Source,
     pub checksum: FileChecksum,
     pub wal: Option<&'a RaftFiles>,
     pub archived_wal: Option<ArchivedWal>,
 }
 
+/// An entry of one WAL, with what the damage around it means for its reliability.
 #[derive(Clone, Copy)]
 pub(super) struct WalEntry<'a> {
     pub entry: EntryRef<'a>,
-    /// Between two entries with the same count, no entry was replaced unseen.
+    /// Number of damaged ranges before it that may hide entries. Between two entries with the same
+    /// count, no entry was replaced unseen.
     pub damaged_ranges_before: u32,
-    /// The checksum of the first record after damage lacks its initial value.
+    /// False for the first record after damage, whose checksum lacks its initial value.
     pub is_checksum_verified: bool,
 }
 
@@ -53,6 +56,7 @@ impl<'a> WalEntry<'a> {
     }
 }
 
+/// The records, bbolt commits and WAL entries that can still be read from one input.
 pub(crate) struct ReadableCopy<'a> {
     pub(super) files: &'a InputFiles<'a>,
     pub(super) db: SalvagedContents<'a>,
@@ -60,12 +64,15 @@ pub(crate) struct ReadableCopy<'a> {
     pub(super) wal_entries: Vec<WalEntry<'a>>,
     /// For each term, an index up to which the log of its leader was committed.
     pub(super) commit_index_by_term: BTreeMap<u64, u64>,
+    /// The ids of the member and the cluster that wrote the WAL.
     pub(super) wal_owner: Option<Metadata>,
+    /// Whether the WAL shows that its cluster began with an empty store, and not with a restore.
     pub(super) cluster_began_empty: bool,
     pub(super) etcd_release: Line,
 }
 
 impl<'a> ReadableCopy<'a> {
+    /// Salvages the db and reads the WAL, unless that belongs to another raft log than the db.
     /// Returns `None` for a big-endian db, or if the work was interrupted.
     pub fn read(files: &'a InputFiles<'a>, progress: &dyn Progress) -> Option<Self> {
         let db = SalvagedContents::of(files.db.bytes(), progress).ok()?;
@@ -83,14 +90,14 @@ impl<'a> ReadableCopy<'a> {
 
         for entry in files.archived_wal.iter().flat_map(ArchivedWal::entries) {
             copy.truncate_and_append(WalEntry::before_any_damage(entry));
-            copy.raise_commit_index_of_term(entry.term, entry.index);
+            copy.raise_commit_index(entry.term, entry.index);
         }
 
         let entries_applied_to_db = copy
-            .bbolt_commits_outside_free_pages()
+            .unfreed_commits()
             .filter_map(|bbolt_commit| Some((bbolt_commit.term?, bbolt_commit.index)));
         for (term, index) in Vec::from_iter(entries_applied_to_db) {
-            copy.raise_commit_index_of_term(term, index);
+            copy.raise_commit_index(term, index);
         }
 
         if let Some(raft_files) = files.wal.filter(|_| !copy.db.has_new_raft_log) {
@@ -112,20 +119,17 @@ impl<'a> ReadableCopy<'a> {
     fn is_wal_of_other_cluster(&self, wal: &Log<'_>) -> bool {
         if let Some(owner) = wal_owner(wal) {
             let owner = MemberId(owner.node_id());
-            let db_knows_owner = self
-                .db
-                .bolt_commits
-                .iter()
-                .find_map(|commit| is_or_was_member_if_readable(commit, owner));
+            let db_knows_owner =
+                self.db.bolt_commits.iter().find_map(|commit| knows_member(commit, owner));
             if db_knows_owner == Some(false) {
                 return true;
             }
         }
 
-        began_with_empty_store(wal)
-            && self.bbolt_commits_outside_free_pages().any(is_revision_too_high_without_restore)
+        began_with_empty_store(wal) && self.unfreed_commits().any(has_excess_revisions)
     }
 
+    /// Adds the entries of `wal`, including those after damaged ranges.
     fn read_wal_entries(&mut self, wal: &Log<'a>) {
         for wal_entry in &wal.entries {
             self.truncate_and_append(WalEntry::before_any_damage(wal_entry.entry));
@@ -154,6 +158,7 @@ impl<'a> ReadableCopy<'a> {
         }
     }
 
+    /// Notes the commit index of each readable hard state and snapshot record of `wal`.
     fn read_commit_indexes(&mut self, raft_files: &'a RaftFiles, wal: &Log<'a>) {
         let segments = raft_files.segments();
         let ranges_after_damage = wal.behind.as_ref().into_iter().flat_map(|rest| &rest.stretches);
@@ -162,30 +167,29 @@ impl<'a> ReadableCopy<'a> {
 
         for record in records.filter(|record| record.kind != Kind::ENTRY) {
             match record.payload() {
-                Ok(Payload::State(state)) => {
-                    self.raise_commit_index_of_term(state.term(), state.commit())
-                }
+                Ok(Payload::State(state)) => self.raise_commit_index(state.term(), state.commit()),
                 Ok(Payload::Snapshot(snapshot)) => {
-                    self.raise_commit_index_of_term(snapshot.term(), snapshot.index());
+                    self.raise_commit_index(snapshot.term(), snapshot.index());
                 }
                 _ => {}
             }
         }
     }
 
-    /// As in raft, the new entry replaces all entries from its index on.
+    /// Appends an entry. As in raft, it replaces all entries from its index on.
     fn truncate_and_append(&mut self, new: WalEntry<'a>) {
         while self.wal_entries.pop_if(|last| last.entry.index >= new.entry.index).is_some() {}
         self.wal_entries.push(new);
     }
 
-    fn raise_commit_index_of_term(&mut self, term: u64, index: u64) {
+    fn raise_commit_index(&mut self, term: u64, index: u64) {
         let commit_index = self.commit_index_by_term.entry(term).or_default();
         *commit_index = index.max(*commit_index);
     }
 
-    /// A commit whose root is a free page may belong to another history.
-    pub(super) fn bbolt_commits_outside_free_pages(&self) -> impl Iterator<Item = &SalvagedCommit> {
+    /// Returns the bbolt commits whose root is not a free page. The others may belong to another
+    /// history.
+    pub(super) fn unfreed_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
         self.db.bolt_commits.iter().filter(|commit| !commit.has_freed_root)
     }
 
@@ -198,13 +202,14 @@ impl<'a> ReadableCopy<'a> {
         self.entries_up_to(index).last().filter(|wal_entry| wal_entry.entry.index == index)
     }
 
-    pub(super) fn may_damage_hide_overwrite_of(&self, entry: &WalEntry<'_>) -> bool {
+    /// Whether a damaged range after `entry` may contain an entry that replaced it.
+    pub(super) fn may_be_overwritten_unseen(&self, entry: &WalEntry<'_>) -> bool {
         self.wal_entries.last().is_none_or(|last| last.is_separated_by_damage_from(entry))
     }
 
     /// The last entry that the files show to be committed.
     pub(crate) fn commit_index(&self) -> u64 {
-        let applied_indexes = self.bbolt_commits_outside_free_pages().map(|commit| commit.index);
+        let applied_indexes = self.unfreed_commits().map(|commit| commit.index);
         self.commit_index_by_term.values().copied().chain(applied_indexes).fold(0, u64::max)
     }
 
@@ -215,19 +220,19 @@ impl<'a> ReadableCopy<'a> {
     /// The last entry that the db or the WAL has.
     pub(crate) fn last_raft_index(&self) -> u64 {
         let last_wal_index = self.wal_entries.last().map_or(0, |last| last.entry.index);
-        self.bbolt_commits_outside_free_pages()
-            .map(|commit| commit.index)
-            .fold(last_wal_index, u64::max)
+        self.unfreed_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
     }
 }
 
+/// Returns the records of the bucket `name`, unless it is missing or has lost some of them.
 pub(super) fn intact_bucket<'c>(commit: &'c SalvagedCommit, name: &str) -> Option<&'c Records> {
     let table = commit.non_key_bucket(name)?;
     table.lost_key_ranges.is_empty().then_some(&table.records)
 }
 
-/// Returns `None` if `commit` does not show it.
-fn is_or_was_member_if_readable(commit: &SalvagedCommit, member: MemberId) -> Option<bool> {
+/// Whether `commit` lists `member` as a current or removed member. Returns `None` if it does not
+/// show that.
+fn knows_member(commit: &SalvagedCommit, member: MemberId) -> Option<bool> {
     let members = intact_bucket(commit, bucket::MEMBERS)?;
     if members.is_empty() {
         return None;
@@ -240,8 +245,9 @@ fn is_or_was_member_if_readable(commit: &SalvagedCommit, member: MemberId) -> Op
     Some(intact_bucket(commit, bucket::MEMBERS_REMOVED)?.contains_key(&key))
 }
 
-/// Such a db was restored: from an empty store, each revision takes an entry.
-fn is_revision_too_high_without_restore(commit: &SalvagedCommit) -> bool {
+/// Whether `commit` has more revisions than entries. Such a db was restored, because from an empty
+/// store, each revision takes an entry.
+fn has_excess_revisions(commit: &SalvagedCommit) -> bool {
     let revision = commit.revision.unwrap_or(scheduled_compact_revision(commit));
     let revisions_since_empty_store = revision.unsigned_abs().saturating_sub(1);
     revisions_since_empty_store > commit.index
@@ -256,7 +262,8 @@ fn wal_owner(wal: &Log<'_>) -> Option<Metadata> {
     wal.metadata.or(wal.behind.as_ref().and_then(|after_damage| after_damage.metadata))
 }
 
-/// The first hard state of a restore votes for a member.
+/// Whether `wal` begins with the bootstrap of a new cluster. The first hard state of a restore
+/// differs in that it votes for a member.
 fn began_with_empty_store(wal: &Log<'_>) -> bool {
     wal.first_state.is_some_and(|state| {
         let has_vote_written_by_restore = state.vote() != 0;
@@ -264,6 +271,7 @@ fn began_with_empty_store(wal: &Log<'_>) -> bool {
     })
 }
 
+/// Collects from the salvaged `commits` the meta records that indicate the release of etcd.
 fn meta_for_release_detection(commits: &[SalvagedCommit]) -> MetaRecords {
     let newest_commit = commits.first();
     let version = commits.iter().find_map(|commit| {

@@ -13,9 +13,7 @@ use hashbrown::HashMap;
 
 use super::{
     family::BASE_DB_POSITION,
-    slot::{
-        GapKind, HistoryItem, UnverifiedReason, last_txn_with_records_before, start_of_revision,
-    },
+    slot::{GapKind, HistoryItem, UnverifiedReason, last_txn_before, start_of_revision},
 };
 
 /// Consecutive transactions that may lack records.
@@ -25,6 +23,7 @@ pub(super) struct HistoryGap {
     pub kind: GapKind,
 }
 
+/// Returns the gaps in `history` up to and including the transaction `revision`.
 pub(super) fn gaps_up_to(
     history: &[HistoryItem<'_>],
     revision: i64,
@@ -39,7 +38,7 @@ pub(super) fn gaps_up_to(
         .filter(|(item, _)| item.has_gap_after())
         .map(move |(item, next_revision)| HistoryGap {
             first_incomplete_revision: item.revision.main,
-            last_incomplete_revision: last_txn_with_records_before(next_revision.min(limit)),
+            last_incomplete_revision: last_txn_before(next_revision.min(limit)),
             kind: item.gap_after,
         })
 }
@@ -51,6 +50,7 @@ struct NextRecordOfKey {
     create_revision: i64,
 }
 
+/// The records that the joined db has at one revision, and what is missing or unverified in them.
 #[derive(Default)]
 pub(super) struct RecordSelection<'a> {
     recovery_revision: i64,
@@ -66,6 +66,8 @@ pub(super) struct RecordSelection<'a> {
 }
 
 impl<'a> RecordSelection<'a> {
+    /// Selects the records of a db at `revision` that is compacted to `min_compact_revision`, or
+    /// further if that is needed to explain a gap.
     pub fn at_revision(
         history: &[HistoryItem<'a>],
         revision: i64,
@@ -80,7 +82,7 @@ impl<'a> RecordSelection<'a> {
         };
 
         for gap in gaps_up_to(history, revision) {
-            selection.treat_gap_as_compacted_or_lost(&gap);
+            selection.add_gap(&gap);
         }
         selection.select_records(history, is_lease_revoked);
 
@@ -88,7 +90,7 @@ impl<'a> RecordSelection<'a> {
         selection
     }
 
-    /// Each key must have a value that an intact copy has.
+    /// Whether no revision has lost records, and each key has a value that an intact copy has.
     pub fn has_all_live_keys(&self) -> bool {
         self.incomplete_revisions.is_empty()
             && self
@@ -97,7 +99,9 @@ impl<'a> RecordSelection<'a> {
                 .all(|unverified_reason| unverified_reason.has_value_from_intact_source())
     }
 
-    fn treat_gap_as_compacted_or_lost(&mut self, gap: &HistoryGap) {
+    /// Raises the compact revision if a compaction explains `gap`, and otherwise records its
+    /// revisions as incomplete.
+    fn add_gap(&mut self, gap: &HistoryGap) {
         self.last_incomplete_revision = gap.last_incomplete_revision;
 
         if gap.kind.is_explained_by_compaction_at(self.recovery_revision) {
@@ -112,6 +116,8 @@ impl<'a> RecordSelection<'a> {
         }
     }
 
+    /// Selects the records and marks the unverified keys. It goes from the newest record to the
+    /// oldest, so that the next record of each key is known.
     fn select_records(
         &mut self,
         history: &[HistoryItem<'a>],
@@ -140,6 +146,7 @@ impl<'a> RecordSelection<'a> {
                 self.has_full_history = false;
             }
 
+            // A restore raises the revision by writing a record with an empty key.
             let only_bumps_revision = kv.key.is_empty();
             let may_be_outdated = is_selected
                 && is_latest_put(item, next)
@@ -156,7 +163,7 @@ impl<'a> RecordSelection<'a> {
             if is_selected {
                 self.history_positions.push(position);
             }
-            if let Some(reason) = self.why_current_key_is_unverified(item, next) {
+            if let Some(reason) = self.unverified_key_reason(item, next) {
                 self.mark_key_as_unverified(kv.key, reason);
             }
             if may_be_outdated {
@@ -176,13 +183,9 @@ impl<'a> RecordSelection<'a> {
     }
 
     /// Whether a copy lacks the record, although nothing can have replaced it.
-    fn does_some_db_lack_record_while_live(
-        &self,
-        item: &HistoryItem<'_>,
-        next: Option<NextRecordOfKey>,
-    ) -> bool {
+    fn is_missing_while_live(&self, item: &HistoryItem<'_>, next: Option<NextRecordOfKey>) -> bool {
         let known_live_until_revision = if self.may_later_write_be_missing(item) {
-            item.no_later_write_missing_up_to
+            item.later_writes_known_to
         } else {
             self.recovery_revision
         };
@@ -196,15 +199,17 @@ impl<'a> RecordSelection<'a> {
             && !may_never_have_existed
     }
 
+    /// Whether a copy lacks the record, and a compaction can explain that.
     fn is_compacted_in_some_db(
         &self,
         item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        item.appears_compacted_by(self.recovery_revision)
-            && !self.does_some_db_lack_record_while_live(item, next)
+        item.appears_compacted_by(self.recovery_revision) && !self.is_missing_while_live(item, next)
     }
 
+    /// Whether a db that is compacted to `compact_revision` has the record. `next` is the following
+    /// record of the same key.
     fn belongs_in_compacted_db(
         &self,
         item: &HistoryItem<'_>,
@@ -233,13 +238,14 @@ impl<'a> RecordSelection<'a> {
         !is_superseded_at_compaction && !was_deleted_by_lost_tombstone && survives_compaction
     }
 
-    fn why_current_key_is_unverified(
+    /// Returns the reason why `item` makes the current state of its key doubtful, if it does.
+    fn unverified_key_reason(
         &self,
         item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> Option<UnverifiedReason> {
         let is_latest = next.is_none();
-        let may_be_live_record_with_corrupt_key = || !self.is_compacted_in_some_db(item, next);
+        let may_be_live = || !self.is_compacted_in_some_db(item, next);
         let affects_current_key = item.unverified_reason.is_some_and(|reason| match reason {
             UnverifiedReason::KeyVersionUnproven | UnverifiedReason::ValueDamagedInAllCopies => {
                 is_latest && self.belongs_in_compacted_db(item, next)
@@ -248,7 +254,7 @@ impl<'a> RecordSelection<'a> {
             // The record may belong to another key.
             UnverifiedReason::IntactCopiesDiffer
             | UnverifiedReason::OnlyInFileWithBadChecksum
-            | UnverifiedReason::ContradictsWal => may_be_live_record_with_corrupt_key(),
+            | UnverifiedReason::ContradictsWal => may_be_live(),
             // `select_records` derives lost writes from the gaps.
             UnverifiedReason::UnreportedGuess | UnverifiedReason::LaterWriteMayBeLost => false,
         });
@@ -256,8 +262,8 @@ impl<'a> RecordSelection<'a> {
             return item.unverified_reason;
         }
 
-        let dbs_disagree_whether_key_exists = self.does_some_db_lack_record_while_live(item, next);
-        dbs_disagree_whether_key_exists.then_some(UnverifiedReason::IntactCopiesDiffer)
+        let is_existence_disputed = self.is_missing_while_live(item, next);
+        is_existence_disputed.then_some(UnverifiedReason::IntactCopiesDiffer)
     }
 }
 

@@ -24,11 +24,13 @@ const MAX_TXNS_PER_REQUEST: usize = 6;
 /// The writes on one path through the branches of a request.
 type WriteSequence<'r> = Vec<KeyWrite<'r>>;
 
+/// A record that a request writes, or may write if its key exists.
 pub(super) struct PredictedRecord<'a> {
     pub item: HistoryItem<'a>,
     pub is_certainly_written: bool,
 }
 
+/// Why the effects of an entry cannot be worked out.
 #[derive(Debug)]
 pub(super) enum UnpredictableRequest {
     Undecodable,
@@ -49,6 +51,8 @@ impl RequestEffect<'_> {
         !self.records.iter().any(|record| record.is_certainly_written)
     }
 
+    /// Whether the place of each record within the transaction is certain. A deletion that may not
+    /// have happened would shift the others.
     pub fn are_sub_revisions_known(&self) -> bool {
         let is_order_fixed = self.records.len() <= 1
             || self.records.iter().all(|record| record.is_certainly_written);
@@ -98,7 +102,8 @@ pub(super) fn possible_effects<'a>(
     Ok(effects)
 }
 
-/// The likeliest comes first.
+/// Returns the writes on each path that `txn` and its nested transactions can take, the likeliest
+/// first.
 fn possible_write_sequences<'r>(
     keys: &PartialKeySpace<'_>,
     request: &'r TxnRequest,
@@ -129,7 +134,7 @@ fn possible_write_sequences<'r>(
     all_sequences
 }
 
-/// Whether a transaction with these `compares` succeeds. The likelier result comes first.
+/// Returns the possible results of `compares`, the likelier first. `true` means success.
 fn possible_compare_results(
     keys: &PartialKeySpace<'_>,
     compares: &[Compare],
@@ -157,6 +162,7 @@ fn append_to_each<'r>(sequences: &mut [WriteSequence<'r>], write: KeyWrite<'r>) 
     }
 }
 
+/// Returns every prefix followed by every suffix.
 fn concat_each_pair<'r>(
     prefixes: &[WriteSequence<'r>],
     suffixes: &[WriteSequence<'r>],
@@ -176,33 +182,33 @@ enum WriteKind {
     Delete,
 }
 
+/// Simulates the writes of one path through a request, and collects their records.
 struct RequestEffectBuilder<'k, 'a> {
     keys: &'k PartialKeySpace<'a>,
     encoded_request: &'a [u8],
     revision: i64,
     effect: RequestEffect<'a>,
-    /// etcd's check for duplicate keys lets some requests both put and delete a key, for example
-    /// with a range that has no upper limit.
+    /// The last write of this request to each key. etcd's check for duplicate keys lets some
+    /// requests both put and delete a key, for example with a range that has no upper limit.
     last_write_by_key: BTreeMap<&'a [u8], WriteKind>,
 }
 
 impl<'a> RequestEffectBuilder<'_, 'a> {
-    /// The same bytes in the WAL's file, so that the values of a whole WAL need no memory.
-    fn borrow_same_bytes_from_wal_entry(
-        &self,
-        bytes: &[u8],
-    ) -> Result<&'a [u8], UnpredictableRequest> {
+    /// Finds `bytes` in the encoded request and borrows them from there, so that the values of a
+    /// whole WAL need no memory beyond its file.
+    fn borrow_from_entry(&self, bytes: &[u8]) -> Result<&'a [u8], UnpredictableRequest> {
         memchr::memmem::find(self.encoded_request, bytes)
             .and_then(|offset| self.encoded_request.get(offset..)?.get(..bytes.len()))
             .ok_or(UnpredictableRequest::BytesNotFoundInEntry)
     }
 
-    fn record_at_next_sub_revision(&self, kv: KeyValueRef<'a>) -> HistoryItem<'a> {
+    fn next_record(&self, kv: KeyValueRef<'a>) -> HistoryItem<'a> {
         let revision = Revision { main: self.revision, sub: self.effect.records.len() as i64 };
         let is_tombstone = kv.version == 0;
         HistoryItem::new_record(revision, ItemContent::FromWal(Box::new(kv)), is_tombstone)
     }
 
+    /// Adds `record` to the effect, unless it deletes a key that the request has just deleted.
     fn add_record(&mut self, key: &'a [u8], record: PredictedRecord<'a>) {
         let is_put = !record.item.tombstone;
         self.effect.puts_or_deletes_live_key |=
@@ -220,6 +226,8 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         self.last_write_by_key.get(key).copied()
     }
 
+    /// Adds the record of `put`. It is unverified as far as it depends on an uncertain earlier
+    /// record: always for its version, and for a value or lease that it keeps.
     fn put(&mut self, put: &PutRequest) -> Result<(), UnpredictableRequest> {
         let lookup = self.keys.look_up_before(&put.key, self.revision);
         let is_deleted_by_request = self.last_write_in_request(&put.key) == Some(WriteKind::Delete);
@@ -247,22 +255,22 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
             Some(UnverifiedReason::KeyVersionUnproven)
         };
 
-        let item =
-            HistoryItem { unverified_reason, ..self.record_at_next_sub_revision(new_record) };
+        let item = HistoryItem { unverified_reason, ..self.next_record(new_record) };
         self.add_record(new_record.key, PredictedRecord { item, is_certainly_written: true });
         Ok(())
     }
 
+    /// Builds the record that etcd writes for `put` if the key has `old_record`.
     fn record_after_put(
         &self,
         put: &PutRequest,
         old_record: Option<KeyValueRef<'a>>,
     ) -> Result<KeyValueRef<'a>, UnpredictableRequest> {
         Ok(KeyValueRef {
-            key: self.borrow_same_bytes_from_wal_entry(&put.key)?,
+            key: self.borrow_from_entry(&put.key)?,
             value: match old_record {
                 Some(old) if put.ignore_value => old.value,
-                _ => self.borrow_same_bytes_from_wal_entry(&put.value)?,
+                _ => self.borrow_from_entry(&put.value)?,
             },
             lease: match old_record {
                 Some(old) if put.ignore_lease => old.lease,
@@ -274,16 +282,17 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         })
     }
 
+    /// Deletes the known keys in `range`, including those that this request has put.
     fn delete_range(&mut self, range: Interval<'_>) -> Result<(), UnpredictableRequest> {
         if let Some(key) = range.single() {
-            self.delete_key(self.borrow_same_bytes_from_wal_entry(key)?);
+            self.delete_key(self.borrow_from_entry(key)?);
             return Ok(());
         }
 
         let keys = self.keys;
-        self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
+        self.effect.may_delete_unknown_keys |= keys.may_lack_live_keys(self.revision);
 
-        let first_key = self.borrow_same_bytes_from_wal_entry(range.from())?;
+        let first_key = self.borrow_from_entry(range.from())?;
         let stored_keys = keys.keys_from(first_key).take_while(|key| range.contains(key));
         let keys_put_by_request = self
             .last_write_by_key
@@ -297,21 +306,23 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         Ok(())
     }
 
+    /// Adds a tombstone for `key`, unless the key certainly does not exist.
     fn delete_key(&mut self, key: &'a [u8]) {
         let lookup = self.keys.look_up_before(key, self.revision);
         let is_put_by_request = self.last_write_in_request(key) == Some(WriteKind::Put);
         let may_exist =
             is_put_by_request || lookup.live_record.is_some() || !lookup.is_certain_despite_gaps;
         if may_exist {
-            let item = self.record_at_next_sub_revision(tombstone_for(key));
+            let item = self.next_record(tombstone_for(key));
             let is_certainly_written = is_put_by_request || lookup.is_certain_despite_gaps;
             self.add_record(key, PredictedRecord { item, is_certainly_written });
         }
     }
 
+    /// Adds a tombstone for each key whose last known record is live and has `lease`.
     fn revoke_lease(&mut self, lease: i64) {
         let keys = self.keys;
-        self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
+        self.effect.may_delete_unknown_keys |= keys.may_lack_live_keys(self.revision);
 
         for key in keys.keys_ever_attached_to(lease) {
             let lookup = keys.look_up_before(key, self.revision);
@@ -321,10 +332,8 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
                 let may_have_changed_lease = !lookup.is_certain_despite_gaps;
                 let unverified_reason =
                     may_have_changed_lease.then_some(UnverifiedReason::UnreportedGuess);
-                let item = HistoryItem {
-                    unverified_reason,
-                    ..self.record_at_next_sub_revision(tombstone_for(key))
-                };
+                let item =
+                    HistoryItem { unverified_reason, ..self.next_record(tombstone_for(key)) };
                 self.add_record(
                     key,
                     PredictedRecord { item, is_certainly_written: !may_have_changed_lease },

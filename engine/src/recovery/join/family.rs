@@ -50,16 +50,21 @@ impl CopySet {
 /// The position in a family of the copy whose leaves stay in place in the joined db.
 pub(super) const BASE_DB_POSITION: usize = 0;
 
-const MIN_MEMBERS_TO_OUTVOTE_INTACT_COPY: usize = 2;
+/// An intact copy is only outvoted if at least this many members agree on something else.
+const MIN_OUTVOTING_MEMBERS: usize = 2;
 
 /// What a copy has in common with its family.
 #[derive(Clone, Copy)]
 pub(super) enum SharedHistory {
+    /// It numbers its entries like the family, so its WAL and bbolt commits can be used too.
     RaftLog,
+    /// Only its records up to `last_revision` are known to belong to the family's history.
     RecordsOnly { last_revision: i64, has_diverged: bool },
 }
 
+/// A copy as a part of one family.
 pub(super) struct RelatedCopy<'a> {
+    /// Its position among the copies of all families.
     pub position_among_all: usize,
     pub copy: &'a ReadableCopy<'a>,
     pub shared: SharedHistory,
@@ -78,7 +83,8 @@ impl<'a> RelatedCopy<'a> {
         matches!(self.shared, SharedHistory::RecordsOnly { has_diverged: true, .. })
     }
 
-    pub fn last_revision_of_common_history(&self) -> i64 {
+    /// Returns the revision up to which the records of this copy belong to the family's history.
+    pub fn last_shared_revision(&self) -> i64 {
         /// Callers can add to it without an overflow.
         const UNLIMITED: i64 = i64::MAX - 2;
 
@@ -89,19 +95,21 @@ impl<'a> RelatedCopy<'a> {
     }
 }
 
-/// The inputs of one history.
+/// A family: the copies of one history.
 pub(crate) struct SameHistoryCopies<'a> {
     /// Those that share the raft log come first, beginning at [`BASE_DB_POSITION`].
     pub(super) copies: Vec<RelatedCopy<'a>>,
 }
 
+/// A copy that is not in a family yet, with its relation to the copies that are.
 struct FamilyCandidate<'c, 'a> {
     copy: &'c ComparableCopy<'a>,
     relation: CopyRelation,
 }
 
 impl<'a> SameHistoryCopies<'a> {
-    /// Each copy shares the raft log of one family. The order of the copies decides nothing.
+    /// Groups the copies into families. Each copy shares the raft log of one family, and may give
+    /// its records to others. The order of the copies decides nothing.
     pub fn group_by_history(copies: &'a [ReadableCopy<'a>]) -> Vec<Self> {
         let mut newest_first = Vec::new();
         for (position, copy) in copies.iter().enumerate() {
@@ -112,24 +120,23 @@ impl<'a> SameHistoryCopies<'a> {
         });
 
         let mut families = Vec::new();
-        let mut positions_with_known_raft_log = BTreeSet::new();
+        let mut grouped_positions = BTreeSet::new();
         for copy in &newest_first {
-            if positions_with_known_raft_log.contains(&copy.position) {
+            if grouped_positions.contains(&copy.position) {
                 continue;
             }
 
-            let mut family = Self::sharing_raft_log_or_records_with(copy, &newest_first);
-            positions_with_known_raft_log.extend(family.positions_sharing_raft_log());
+            let mut family = Self::gather_family(copy, &newest_first);
+            grouped_positions.extend(family.positions_sharing_raft_log());
             family.copies.truncate(CopySet::CAPACITY);
             families.push(family);
         }
         families
     }
 
-    fn sharing_raft_log_or_records_with(
-        first: &ComparableCopy<'a>,
-        all_copies: &[ComparableCopy<'a>],
-    ) -> Self {
+    /// Builds the family of `first`: the copies that share its raft log, directly or through
+    /// another copy, followed by those that may only share records.
+    fn gather_family(first: &ComparableCopy<'a>, all_copies: &[ComparableCopy<'a>]) -> Self {
         let mut candidates = Vec::from_iter(
             all_copies
                 .iter()
@@ -148,12 +155,12 @@ impl<'a> SameHistoryCopies<'a> {
             let matching = candidates.iter().find(|candidate| candidate.relation.shares_raft_log());
             next_to_add = matching.map(|candidate| candidate.copy);
         }
-        sort_best_base_for_merged_db_first(&mut copies);
+        sort_best_base_first(&mut copies);
 
         for FamilyCandidate { copy, relation } in candidates {
             if relation.may_share_records() {
                 let shared = SharedHistory::RecordsOnly {
-                    last_revision: relation.last_revision_of_common_history,
+                    last_revision: relation.last_shared_revision,
                     has_diverged: relation.has_diverged,
                 };
                 copies.push(RelatedCopy::new(copy, shared));
@@ -168,7 +175,8 @@ impl<'a> SameHistoryCopies<'a> {
         sharing.map(|related| related.position_among_all)
     }
 
-    /// Enumerating them gives their positions in the family.
+    /// Returns the copies that share the raft log. Enumerating them gives their positions in the
+    /// family.
     pub(super) fn copies_sharing_raft_log(&self) -> impl Iterator<Item = &'a ReadableCopy<'a>> {
         self.copies.iter().filter(|related| related.shares_raft_log()).map(|related| related.copy)
     }
@@ -178,7 +186,8 @@ impl<'a> SameHistoryCopies<'a> {
         positions.map(|position| self.copies[position].copy)
     }
 
-    /// A backup or a second copy can inherit a member's flipped bit, so only members have a vote.
+    /// Counts the members whose copies are in `set`. A backup or a second copy can inherit a
+    /// member's flipped bit, so only members have a vote.
     pub(super) fn count_distinct_members(&self, set: CopySet) -> usize {
         let members = self.copies_in(set).filter_map(|copy| copy.wal_owner);
 
@@ -192,28 +201,27 @@ impl<'a> SameHistoryCopies<'a> {
         count
     }
 
-    /// It takes two members to outvote an intact copy, even one that belongs to no member.
+    /// Whether `supporters` has more members than `opponents`. It takes two members to outvote an
+    /// intact copy, even one that belongs to no member.
     pub(super) fn outvotes(&self, supporters: CopySet, opponents: CopySet) -> bool {
         let votes = self.count_distinct_members(supporters);
-        votes >= MIN_MEMBERS_TO_OUTVOTE_INTACT_COPY
-            && votes > self.count_distinct_members(opponents)
+        votes >= MIN_OUTVOTING_MEMBERS && votes > self.count_distinct_members(opponents)
     }
 
-    pub(super) fn is_only_source_a_file_with_bad_checksum(&self, set: CopySet) -> bool {
+    /// Whether `set` is a single copy, and the checksum of its file fails.
+    pub(super) fn is_single_corrupt_file(&self, set: CopySet) -> bool {
         set.is_single_copy()
             && self.copies_in(set).all(|copy| copy.files.checksum == FileChecksum::Fails)
     }
 }
 
-/// The file that is compacted furthest and has the most leaves needs the fewest new pages.
-fn sort_best_base_for_merged_db_first(copies: &mut [RelatedCopy<'_>]) {
+/// Puts the best base copy first. The file that is compacted furthest and has the most leaves needs
+/// the fewest new pages.
+fn sort_best_base_first(copies: &mut [RelatedCopy<'_>]) {
     copies.stable_sort_by_key(|related| {
-        let obsolete_records_removed_up_to = related
-            .copy
-            .bbolt_commits_outside_free_pages()
-            .map(|commit| commit.compaction.finished_revision)
-            .max();
+        let finished_compaction =
+            related.copy.unfreed_commits().map(|commit| commit.compaction.finished_revision).max();
         let reusable_leaf_count = related.copy.db.newest_tree_leaves.len();
-        Reverse((obsolete_records_removed_up_to, reusable_leaf_count))
+        Reverse((finished_compaction, reusable_leaf_count))
     });
 }

@@ -17,18 +17,22 @@ use super::{
 };
 use crate::base::progress::{Interrupted, Progress};
 
+/// A search gives up after this many steps, plus [`SEARCH_STEPS_PER_WRITE`] for each write.
 const MIN_SEARCH_STEPS: usize = 1024;
 const SEARCH_STEPS_PER_WRITE: usize = 32;
+/// Comparing this many transactions of two sequences costs one step.
 const TXNS_COMPARED_PER_STEP: usize = 4;
 
+/// The history of the dbs, with the records that the WAL adds.
 pub(super) struct FilledHistory<'a> {
     pub history: Vec<HistoryItem<'a>>,
     /// For each contiguous part of the WAL, the last proven position and the last of all.
     pub replay_start_candidates: Vec<RevisionAtIndex>,
-    pub revisions_with_guessed_tombstones: Vec<i64>,
+    pub guessed_tombstone_revisions: Vec<i64>,
 }
 
-/// Stops at `newest_db_position`, because later entries can simply be replayed.
+/// Rebuilds `db_history` with the records of the WAL entries. It stops at `newest_db_position`,
+/// because later entries can simply be replayed.
 pub(super) fn fill_history_from_wal<'a>(
     inputs: &SameHistoryCopies<'a>,
     db_history: &[HistoryItem<'a>],
@@ -69,7 +73,7 @@ pub(super) fn fill_history_from_wal<'a>(
     Ok(FilledHistory {
         history: rebuilder.key_space.history,
         replay_start_candidates: rebuilder.replay_start_candidates,
-        revisions_with_guessed_tombstones: rebuilder.revisions_with_guessed_tombstones,
+        guessed_tombstone_revisions: rebuilder.guessed_tombstone_revisions,
     })
 }
 
@@ -93,19 +97,24 @@ struct SearchFrame<'a> {
     untried_outcomes: Vec<WriteOutcome<'a>>,
 }
 
+/// A transaction of the likeliest sequence.
 struct LikeliestTxn<'a> {
     txn: RebuiltTxn<'a>,
     is_same_in_all_sequences: bool,
 }
 
+/// The result of a search between two inferred revisions.
 #[derive(Default)]
 struct PossibleTxnSequences<'a> {
+    /// `None` if no sequence was found.
     likeliest: Option<Vec<LikeliestTxn<'a>>>,
+    /// Whether the search tried every sequence.
     is_exhaustive: bool,
 }
 
 impl<'a> PossibleTxnSequences<'a> {
-    /// The likeliest sequence must be added first.
+    /// Adds a sequence that the search found. The first one must be the likeliest, and is kept.
+    /// Later ones only show which of its transactions are uncertain.
     fn add_next_likeliest(&mut self, txns: &[RebuiltTxn<'a>]) {
         let Some(likeliest) = &mut self.likeliest else {
             let candidates = txns
@@ -122,6 +131,7 @@ impl<'a> PossibleTxnSequences<'a> {
     }
 }
 
+/// Builds the history anew, revision by revision, from the dbs and the WAL.
 struct HistoryRebuilder<'f, 'a> {
     inputs: &'f SameHistoryCopies<'a>,
     db_history: &'f [HistoryItem<'a>],
@@ -130,7 +140,7 @@ struct HistoryRebuilder<'f, 'a> {
     key_space: PartialKeySpace<'a>,
     last_rebuilt_revision: i64,
     replay_start_candidates: Vec<RevisionAtIndex>,
-    revisions_with_guessed_tombstones: Vec<i64>,
+    guessed_tombstone_revisions: Vec<i64>,
 }
 
 impl<'f, 'a> HistoryRebuilder<'f, 'a> {
@@ -140,7 +150,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         newest_db_position: RevisionAtIndex,
     ) -> Self {
         let mut key_space = PartialKeySpace::default();
-        key_space.push(HistoryItem::sentinel_to_hold_gap_at_start_of_txn(FIRST_WRITE_REVISION));
+        key_space.push(HistoryItem::sentinel_before(FIRST_WRITE_REVISION));
 
         Self {
             inputs,
@@ -149,21 +159,22 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             key_space,
             last_rebuilt_revision: EMPTY_STORE_REVISION,
             replay_start_candidates: Vec::new(),
-            revisions_with_guessed_tombstones: Vec::new(),
+            guessed_tombstone_revisions: Vec::new(),
         }
     }
 
-    /// If no db has a later record, a part with no inferred revision most likely continues here.
+    /// Guesses the first revision of a WAL part that has no inferred one. If no db has a later
+    /// record, the part most likely continues the newest known revision.
     fn guess_revision_at_start_of(
         &self,
         wal_part: &ContiguousWalPart<'_, 'a>,
         db_commit_positions: &[RevisionAtIndex],
     ) -> Option<RevisionAtWriteCount> {
-        let can_replay_start_in_earlier_part = self
+        let has_earlier_start = self
             .replay_start_candidates
             .last()
             .is_some_and(|last| last.index >= self.newest_db_position.index);
-        if !wal_part.inferred_revisions.is_empty() || can_replay_start_in_earlier_part {
+        if !wal_part.inferred_revisions.is_empty() || has_earlier_start {
             return None;
         }
 
@@ -179,6 +190,9 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         follows_all_db_records.then_some(guess)
     }
 
+    /// Appends the transactions between two inferred revisions. If no sequence of them fits the dbs
+    /// although both ends are proven, the WAL may overrule even trusted records. If there is still
+    /// none, the records of the dbs are kept.
     fn rebuild_txns_between(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
@@ -192,9 +206,9 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             to,
             ConflictPolicy::WalOverrulesUnverifiedRecords,
         );
-        let does_wal_contradict_trusted_records =
+        let contradicts_dbs =
             search.likeliest.is_none() && search.is_exhaustive && are_both_ends_proven;
-        if does_wal_contradict_trusted_records {
+        if contradicts_dbs {
             search = self.search_txn_sequences(
                 wal_part,
                 from,
@@ -214,11 +228,13 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
                     }
                 }
             }
-            None if is_conclusive => self.copy_db_history_marked_as_contradicting_wal(to.revision),
+            None if is_conclusive => self.copy_contradicted_history(to.revision),
             None => self.copy_db_history_up_to(to.revision),
         }
     }
 
+    /// Applies the writes after the last inferred revision of `wal_part`, until they reach the
+    /// newest db or `revision_limit`. Notes where a replay could then start.
     fn rebuild_txns_after(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
@@ -247,6 +263,8 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         Ok(())
     }
 
+    /// Appends the likeliest outcome of the write after `current`, and returns the position after
+    /// it. Returns `None` if there is no such write, or it has no known outcome that fits the dbs.
     fn apply_next_write(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
@@ -254,7 +272,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     ) -> Option<RevisionAtWriteCount> {
         let write = wal_part.writes.get(current.applied_write_count)?;
         let mut outcomes = self
-            .possible_outcomes_likeliest_last(
+            .possible_outcomes(
                 write,
                 current.revision + 1,
                 ConflictPolicy::WalOverrulesUnverifiedRecords,
@@ -278,7 +296,9 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         })
     }
 
-    /// Searches depth-first, and tries the likeliest outcome of each write first.
+    /// Finds the sequences of transactions by which the writes can lead from `from` to `to`. The
+    /// search is depth-first, tries the likeliest outcome of each write first, and rolls its
+    /// records back.
     fn search_txn_sequences(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
@@ -295,7 +315,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         let mut txn_sequence = Vec::new();
         let mut current = from;
         loop {
-            let can_reach_end = wal_part.can_writes_explain_revisions_between(current, to);
+            let can_reach_end = wal_part.can_lead_between(current, to);
             if can_reach_end && current.applied_write_count == to.applied_write_count {
                 result.add_next_likeliest(&txn_sequence);
                 let comparison_cost = txn_sequence.len() / TXNS_COMPARED_PER_STEP;
@@ -307,11 +327,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
                 steps_left -= 1;
 
                 let write = &wal_part.writes[current.applied_write_count];
-                let outcomes = self.possible_outcomes_likeliest_last(
-                    write,
-                    current.revision + 1,
-                    conflict_policy,
-                );
+                let outcomes = self.possible_outcomes(write, current.revision + 1, conflict_policy);
                 let Ok(untried_outcomes) = outcomes else { break };
                 let history_len = self.key_space.history.len();
                 stack.push(SearchFrame { before_write: current, history_len, untried_outcomes });
@@ -333,6 +349,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         result
     }
 
+    /// Applies the likeliest untried outcome of `frame`, and returns the position after its write.
     fn try_next_outcome(
         &mut self,
         frame: &mut SearchFrame<'a>,
@@ -354,7 +371,9 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         after_write
     }
 
-    fn possible_outcomes_likeliest_last(
+    /// Returns the outcomes of `write` that fit the dbs if the next revision is `revision`. The
+    /// likeliest comes last, so that it is popped first.
+    fn possible_outcomes(
         &self,
         write: &WriteEntry<'_, 'a>,
         revision: i64,
@@ -370,9 +389,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         let reconciler = TxnReconciler { db_history: self.db_history, revision, conflict_policy };
         let mut likeliest_last = Vec::new();
         for effect in effects.into_iter().rev() {
-            if let Some(txn) =
-                reconciler.rebuild_txn_if_consistent_with_dbs(effect, &request, &self.key_space)
-            {
+            if let Some(txn) = reconciler.rebuild_txn(effect, &request, &self.key_space) {
                 likely_creates_revision |= txn.records.iter().any(HistoryItem::is_in_any_db);
                 likeliest_last.push(WriteOutcome::NewRevision(txn));
             }
@@ -390,18 +407,20 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     fn append_proven_txn(&mut self, txn: RebuiltTxn<'a>) {
         let revision = self.last_rebuilt_revision + 1;
         if txn.has_guessed_tombstones {
-            self.revisions_with_guessed_tombstones.push(revision);
+            self.guessed_tombstone_revisions.push(revision);
         }
         self.append_history_up_to(txn.records, GapKind::NO_GAP, revision);
     }
 
+    /// Appends the next revision as the dbs have it, and adds the records of `txn` that they lack
+    /// as unverified guesses.
     fn append_guessed_txn(&mut self, txn: RebuiltTxn<'a>) {
         let mut guesses = txn.records;
         guesses.retain(|record| !record.is_in_any_db());
         for guess in &mut guesses {
             // A compacted record only matters if it replaces one that would stay otherwise.
             let affects_live_keys = guess.compacted_no_later_than == NEVER_COMPACTED
-                || self.overwrites_uncompacted_put_or_reported_guess(guess);
+                || self.replaces_live_record(guess);
             guess.unverified_reason = Some(if affects_live_keys {
                 UnverifiedReason::RecordIsGuessed
             } else {
@@ -410,14 +429,16 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             guess.gap_after = GapKind::left_by_compaction_at(guess.compacted_no_later_than);
         }
 
-        self.copy_and_edit_db_history_up_to(self.last_rebuilt_revision + 1, |items| {
-            replace_damaged_values_with_guesses(items, &guesses);
+        self.copy_edited_history(self.last_rebuilt_revision + 1, |items| {
+            replace_damaged_values(items, &guesses);
             items.extend(guesses);
             sort_and_dedup(items);
         });
     }
 
-    fn overwrites_uncompacted_put_or_reported_guess(&self, record: &HistoryItem<'a>) -> bool {
+    /// Whether the previous record of the same key is a put that no compaction is known to have
+    /// removed, or a guess that is reported.
+    fn replaces_live_record(&self, record: &HistoryItem<'a>) -> bool {
         let Some(kv) = record.key_value() else { return false };
         let Some(old) = self.key_space.latest_record(kv.key) else { return false };
 
@@ -426,12 +447,14 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     }
 
     fn copy_db_history_up_to(&mut self, last_revision: i64) {
-        self.copy_and_edit_db_history_up_to(last_revision, |_| {});
+        self.copy_edited_history(last_revision, |_| {});
     }
 
-    fn copy_db_history_marked_as_contradicting_wal(&mut self, last_revision: i64) {
+    /// Copies the history of the dbs up to `last_revision`, and marks each record as contradicting
+    /// the WAL unless two members have it.
+    fn copy_contradicted_history(&mut self, last_revision: i64) {
         let inputs = self.inputs;
-        self.copy_and_edit_db_history_up_to(last_revision, |items| {
+        self.copy_edited_history(last_revision, |items| {
             for item in items.iter_mut().filter(|item| item.is_record()) {
                 let is_confirmed_by_second_member =
                     inputs.count_distinct_members(item.found_in_dbs) > 1;
@@ -442,7 +465,8 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         });
     }
 
-    fn copy_and_edit_db_history_up_to(
+    /// Appends the items that the dbs have up to `last_revision`, after `edit` has changed them.
+    fn copy_edited_history(
         &mut self,
         last_revision: i64,
         edit: impl FnOnce(&mut Vec<HistoryItem<'a>>),
@@ -462,6 +486,8 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         self.append_history_up_to(items, gap_before_items, last_revision);
     }
 
+    /// Appends `items`, which complete the history up to `last_revision`, and the sentinel of the
+    /// next transaction.
     fn append_history_up_to(
         &mut self,
         items: Vec<HistoryItem<'a>>,
@@ -475,16 +501,14 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             self.key_space.push(item);
         }
 
-        self.key_space.push(HistoryItem::sentinel_to_hold_gap_at_start_of_txn(last_revision + 1));
+        self.key_space.push(HistoryItem::sentinel_before(last_revision + 1));
         self.last_rebuilt_revision = last_revision;
     }
 }
 
-/// The WAL's value is likelier than one that is visibly damaged.
-fn replace_damaged_values_with_guesses<'a>(
-    items: &mut [HistoryItem<'a>],
-    guesses: &[HistoryItem<'a>],
-) {
+/// Replaces each visibly damaged record with the guess at its revision, because the WAL's value is
+/// likelier.
+fn replace_damaged_values<'a>(items: &mut [HistoryItem<'a>], guesses: &[HistoryItem<'a>]) {
     for item in items {
         if item.unverified_reason == Some(UnverifiedReason::ValueDamagedInAllCopies)
             && let Some(guess) = guesses.iter().find(|guess| guess.revision == item.revision)

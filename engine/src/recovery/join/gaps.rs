@@ -15,7 +15,7 @@ use crate::{
     keyspace::schema::{Store, salvaged::SalvageRecord},
 };
 
-/// Returns `db`, the incomplete result of `plan`, with its record.
+/// Stores a [`SalvageRecord`] in `db`, the incomplete result of `plan`, that says what it lacks.
 pub(super) fn record_gaps(
     db: Source,
     merged: &MergedDbsAndWals<'_, '_>,
@@ -34,6 +34,8 @@ pub(super) fn record_gaps(
     db.overlaid(patch.offset, &patch.writes()).map_err(Error::Apply)
 }
 
+/// Lists the revisions that are missing or unverified in the db of `plan`, and its incomplete
+/// buckets.
 fn gaps_of(
     merged: &MergedDbsAndWals<'_, '_>,
     plan: &DbRebuildPlan<'_>,

@@ -8,8 +8,7 @@ use super::{
     slot::{
         FIRST_WRITE_REVISION, GapKind, HistoryItem, ItemContent, UnverifiedReason,
         are_consecutive_in_txn, gap_after_revision, is_on_txn_boundary, is_start_of_revision,
-        last_txn_with_records_before, last_txn_with_records_up_to, position_of, sort_and_dedup,
-        start_of_revision,
+        last_txn_before, last_txn_up_to, position_of, sort_and_dedup, start_of_revision,
     },
 };
 use crate::{
@@ -28,10 +27,8 @@ pub(super) fn merge_db_records<'a>(
     max_compact_revision: i64,
     progress: &dyn Progress,
 ) -> Result<Vec<HistoryItem<'a>>, Interrupted> {
-    let mut merger = RecordMerger::expecting_revisions(
-        &revisions_of_records_and_range_ends(inputs),
-        max_compact_revision,
-    );
+    let mut merger =
+        RecordMerger::expecting_revisions(&collect_revisions(inputs), max_compact_revision);
 
     for (copy_position, source) in inputs.copies.iter().enumerate() {
         for readable_range in &source.copy.db.gapless_ranges {
@@ -43,8 +40,9 @@ pub(super) fn merge_db_records<'a>(
     Ok(merger.resolve_conflicts(inputs))
 }
 
-/// The revisions of all records, and a sentinel where a readable range ends between transactions.
-fn revisions_of_records_and_range_ends(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
+/// Returns, in order, the revisions of all records in the common history, and of a sentinel
+/// wherever a readable range ends between transactions.
+fn collect_revisions(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
     let mut revisions = vec![start_of_revision(FIRST_WRITE_REVISION)];
 
     for source in &inputs.copies {
@@ -55,8 +53,7 @@ fn revisions_of_records_and_range_ends(inputs: &SameHistoryCopies<'_>) -> Vec<Re
             .map(|end| start_of_revision(end.main));
         let is_in_common_history = |revision: &Revision| {
             revision.main >= FIRST_WRITE_REVISION
-                && last_txn_with_records_up_to(*revision)
-                    <= source.last_revision_of_common_history()
+                && last_txn_up_to(*revision) <= source.last_shared_revision()
         };
 
         revisions.extend(record_revisions.chain(txn_boundaries).filter(is_in_common_history));
@@ -71,30 +68,28 @@ fn revisions_of_records_and_range_ends(inputs: &SameHistoryCopies<'_>) -> Vec<Re
 struct RecordVariant<'a> {
     encoded: &'a [u8],
     tombstone: bool,
-    /// It depends on the bytes around the record, so equal copies can differ in it.
-    sector_damage_of_best_copy: SectorDamageSign,
+    /// The least sign of damage among the copies. It depends on the bytes around the record, so
+    /// equal copies can differ in it.
+    least_damage: SectorDamageSign,
     found_in: CopySet,
 }
 
 impl RecordVariant<'_> {
-    fn count_members_that_have_it(&self, inputs: &SameHistoryCopies<'_>) -> usize {
+    fn count_members(&self, inputs: &SameHistoryCopies<'_>) -> usize {
         inputs.count_distinct_members(self.found_in)
     }
 
+    /// Returns why this content may be wrong. Zeros or noise in a record count as real data if a
+    /// second member has the same.
     fn unverified_reason(&self, inputs: &SameHistoryCopies<'_>) -> Option<UnverifiedReason> {
-        if inputs.is_only_source_a_file_with_bad_checksum(self.found_in) {
+        if inputs.is_single_corrupt_file(self.found_in) {
             return Some(UnverifiedReason::OnlyInFileWithBadChecksum);
         }
 
-        let is_odd_content_confirmed_by_second_member =
-            || self.count_members_that_have_it(inputs) > 1;
-        match self.sector_damage_of_best_copy {
+        let is_confirmed = || self.count_members(inputs) > 1;
+        match self.least_damage {
             SectorDamageSign::None => None,
-            SectorDamageSign::Zeros | SectorDamageSign::Noise
-                if is_odd_content_confirmed_by_second_member() =>
-            {
-                None
-            }
+            SectorDamageSign::Zeros | SectorDamageSign::Noise if is_confirmed() => None,
             SectorDamageSign::Zeros | SectorDamageSign::Noise | SectorDamageSign::Torn => {
                 Some(UnverifiedReason::ValueDamagedInAllCopies)
             }
@@ -102,14 +97,17 @@ impl RecordVariant<'_> {
     }
 }
 
+/// Collects the records of all copies in one history, with the variants where they differ.
 struct RecordMerger<'a> {
     history: Vec<HistoryItem<'a>>,
-    sector_damage_of_best_copies: Vec<SectorDamageSign>,
+    least_damage_by_position: Vec<SectorDamageSign>,
     conflicts_by_position: BTreeMap<usize, Vec<RecordVariant<'a>>>,
     max_compact_revision: i64,
 }
 
 impl<'a> RecordMerger<'a> {
+    /// Starts with an item without a record for each of the `revisions`. Data counts as lost
+    /// between them, unless they are consecutive in one transaction.
     fn expecting_revisions(revisions: &[Revision], max_compact_revision: i64) -> Self {
         let mut history = Vec::with_capacity(revisions.len());
         for (history_position, &revision) in revisions.iter().enumerate() {
@@ -123,25 +121,24 @@ impl<'a> RecordMerger<'a> {
 
         Self {
             history,
-            sector_damage_of_best_copies: vec![WORST_SECTOR_DAMAGE; revisions.len()],
+            least_damage_by_position: vec![WORST_SECTOR_DAMAGE; revisions.len()],
             conflicts_by_position: BTreeMap::new(),
             max_compact_revision,
         }
     }
 
-    /// Within `range`, the db lacks only the records that a compaction has removed.
+    /// Adds the records of `range`, and narrows the gaps that it covers: within it, the db lacks
+    /// only the records that a compaction has removed.
     fn add_readable_range(
         &mut self,
         range: &GaplessRange,
         source: &RelatedCopy<'a>,
         found_in: CopySet,
     ) {
-        let last_revision_of_common_history = source.last_revision_of_common_history();
-        let range_end =
-            range.revisions.end.min(start_of_revision(last_revision_of_common_history + 1));
-        let compact_revision_bound = self.known_upper_bound_of_compact_revision(range, source);
-        let superseded_records_removed_up_to =
-            last_compaction_applied_to_range(range, range_end).min(last_revision_of_common_history);
+        let last_shared_revision = source.last_shared_revision();
+        let range_end = range.revisions.end.min(start_of_revision(last_shared_revision + 1));
+        let compact_revision_bound = self.compact_revision_bound(range, source);
+        let compacted_up_to = last_applied_compaction(range, range_end).min(last_shared_revision);
         let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
 
         let records = source.copy.db.records_of(range).iter();
@@ -159,17 +156,16 @@ impl<'a> RecordMerger<'a> {
                 && next_revision <= range_end
                 && let Some(compact_revision) = compact_revision_bound
             {
-                mark_gap_as_compacted_or_empty(item, next_revision, compact_revision);
+                narrow_gap(item, next_revision, compact_revision);
             }
 
             if let Some(record) = records.next_if(|record| record.revision() == item.revision) {
                 // The compaction would have removed this record if a later one had replaced it.
-                item.no_later_write_missing_up_to =
-                    item.no_later_write_missing_up_to.max(superseded_records_removed_up_to);
+                item.later_writes_known_to = item.later_writes_known_to.max(compacted_up_to);
                 let variant = RecordVariant {
                     encoded: record.encoded_key_value,
                     tombstone: record.tombstone,
-                    sector_damage_of_best_copy: if has_valid_checksum {
+                    least_damage: if has_valid_checksum {
                         SectorDamageSign::None
                     } else {
                         record.damage_sign
@@ -185,8 +181,9 @@ impl<'a> RecordMerger<'a> {
         }
     }
 
-    /// Returns `None` if it may be a compaction of another history, which removes other records.
-    fn known_upper_bound_of_compact_revision(
+    /// Returns the highest revision to which `range` can have been compacted. Returns `None` if
+    /// that may be a compaction of another history, which removes other records.
+    fn compact_revision_bound(
         &self,
         range: &GaplessRange,
         source: &RelatedCopy<'_>,
@@ -196,11 +193,11 @@ impl<'a> RecordMerger<'a> {
             None if source.shares_raft_log() => self.max_compact_revision,
             None => return None,
         };
-        let may_be_compaction_of_other_history =
-            compact_revision > source.last_revision_of_common_history();
-        if may_be_compaction_of_other_history { None } else { Some(compact_revision) }
+        let may_be_other_history = compact_revision > source.last_shared_revision();
+        if may_be_other_history { None } else { Some(compact_revision) }
     }
 
+    /// Adds one copy of a record. The first content stays in the item, and others become conflicts.
     fn add_record(&mut self, history_position: usize, record: RecordVariant<'a>) {
         let item = &mut self.history[history_position];
         let is_first_copy_of_record = !item.is_record();
@@ -213,8 +210,8 @@ impl<'a> RecordMerger<'a> {
         }
 
         item.found_in_dbs.insert_all(record.found_in);
-        let least_damage = &mut self.sector_damage_of_best_copies[history_position];
-        *least_damage = record.sector_damage_of_best_copy.min(*least_damage);
+        let least_damage = &mut self.least_damage_by_position[history_position];
+        *least_damage = record.least_damage.min(*least_damage);
     }
 
     fn add_conflicting_record(&mut self, history_position: usize, record: RecordVariant<'a>) {
@@ -222,20 +219,20 @@ impl<'a> RecordMerger<'a> {
         match variants.iter_mut().find(|variant| variant.encoded == record.encoded) {
             Some(equal) => {
                 equal.found_in.insert_all(record.found_in);
-                equal.sector_damage_of_best_copy =
-                    equal.sector_damage_of_best_copy.min(record.sector_damage_of_best_copy);
+                equal.least_damage = equal.least_damage.min(record.least_damage);
             }
             None => variants.push(record),
         }
     }
 
+    /// Marks the records that may be wrong, and chooses a variant wherever the copies differ.
     fn resolve_conflicts(mut self, inputs: &SameHistoryCopies<'a>) -> Vec<HistoryItem<'a>> {
         for (history_position, item) in self.history.iter_mut().enumerate() {
             let ItemContent::FromDb(encoded) = item.content else { continue };
             let first_seen = RecordVariant {
                 encoded,
                 tombstone: item.tombstone,
-                sector_damage_of_best_copy: self.sector_damage_of_best_copies[history_position],
+                least_damage: self.least_damage_by_position[history_position],
                 found_in: item.found_in_dbs,
             };
             item.unverified_reason = first_seen.unverified_reason(inputs);
@@ -249,23 +246,20 @@ impl<'a> RecordMerger<'a> {
     }
 }
 
-/// A compaction works in the order of revisions, so a record goes before the one that replaces it.
-fn last_compaction_applied_to_range(range: &GaplessRange, range_end: Revision) -> i64 {
+/// Returns the revision of the last compaction that is known to have processed `range`. A
+/// compaction works in the order of revisions, so a record goes before the one that replaces it.
+fn last_applied_compaction(range: &GaplessRange, range_end: Revision) -> i64 {
     let scheduled_compact_revision = range.compaction.min_scheduled_revision;
     let finished_compact_revision = range.compaction.finished_revision;
 
-    let range_reaches_compaction =
-        last_txn_with_records_before(range_end) >= scheduled_compact_revision;
+    let range_reaches_compaction = last_txn_before(range_end) >= scheduled_compact_revision;
     if range_reaches_compaction { scheduled_compact_revision } else { finished_compact_revision }
 }
 
-/// A db has nothing between `item` and `next_revision`: that was compacted, or never existed.
-fn mark_gap_as_compacted_or_empty(
-    item: &mut HistoryItem<'_>,
-    next_revision: Revision,
-    compact_revision: i64,
-) {
-    let may_be_compacted = last_txn_with_records_before(next_revision) <= compact_revision;
+/// Narrows the gap after `item`, given a db that has nothing between it and `next_revision`. What
+/// that db lacks there was compacted, or never existed.
+fn narrow_gap(item: &mut HistoryItem<'_>, next_revision: Revision, compact_revision: i64) {
+    let may_be_compacted = last_txn_before(next_revision) <= compact_revision;
     let next_txn_follows =
         is_on_txn_boundary(next_revision) && next_revision.main - 1 == item.revision.main;
     let is_last_record_of_txn = next_txn_follows && !is_start_of_revision(item.revision);
@@ -278,16 +272,20 @@ fn mark_gap_as_compacted_or_empty(
     }
 }
 
+/// Puts the verified variants first, and the others by increasing damage. Among equals, the variant
+/// that more members have comes first.
 fn sort_most_trusted_first(variants: &mut [RecordVariant<'_>], inputs: &SameHistoryCopies<'_>) {
     variants.sort_by_key(|variant| {
         let is_unverified = variant.unverified_reason(inputs).is_some();
-        let damage = variant.sector_damage_of_best_copy;
-        let verified_first_then_least_damaged = is_unverified.then_some(damage);
-        let most_members_first = Reverse(variant.count_members_that_have_it(inputs));
-        (verified_first_then_least_damaged, most_members_first, damage)
+        let damage = variant.least_damage;
+        let damage_if_unverified = is_unverified.then_some(damage);
+        let most_members_first = Reverse(variant.count_members(inputs));
+        (damage_if_unverified, most_members_first, damage)
     });
 }
 
+/// Stores the most trusted variant in `item`. It is unverified if it does not outvote an intact
+/// runner-up.
 fn store_best_variant<'a>(
     item: &mut HistoryItem<'a>,
     mut variants: Vec<RecordVariant<'a>>,
@@ -310,9 +308,10 @@ fn store_best_variant<'a>(
     item.found_in_dbs = best.found_in;
 }
 
-/// Puts the records that prove nothing into the gaps that are left, and in place of damaged ones.
+/// Fills the remaining gaps with records that may not belong to this history: those after a copy's
+/// common history, and those carved from broken pages. The former can also replace damaged records.
 /// They all remain unverified.
-pub(super) fn fill_gaps_with_unverified_db_records<'a>(
+pub(super) fn add_unverified_records<'a>(
     history: &mut Vec<HistoryItem<'a>>,
     inputs: &SameHistoryCopies<'a>,
 ) {
@@ -326,7 +325,7 @@ pub(super) fn fill_gaps_with_unverified_db_records<'a>(
         let after_common_history = db
             .records
             .iter()
-            .filter(|record| record.revision().main > source.last_revision_of_common_history());
+            .filter(|record| record.revision().main > source.last_shared_revision());
 
         let intact_records = after_common_history
             .clone()
@@ -361,14 +360,16 @@ pub(super) fn fill_gaps_with_unverified_db_records<'a>(
     }
 }
 
+/// Uses `replacement` for the record at its revision, if that is damaged in all copies and has the
+/// same length.
 fn guess_content_if_damaged<'a>(history: &mut [HistoryItem<'a>], replacement: &SalvagedRecord<'a>) {
     let Some(history_position) = position_of(history, replacement.revision()) else { return };
     let item = &mut history[history_position];
 
-    let can_be_same_record_damaged_in_place = item.unverified_reason
+    let may_be_same_record = item.unverified_reason
         == Some(UnverifiedReason::ValueDamagedInAllCopies)
         && item.encoded_record().len() == replacement.encoded_key_value.len();
-    if can_be_same_record_damaged_in_place {
+    if may_be_same_record {
         item.content = ItemContent::FromDb(replacement.encoded_key_value);
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     keyspace::snapshot::{Image, Verification, verify},
 };
 
+/// A db that was built from the copies of a family.
 pub(crate) struct JoinedDb<'a> {
     pub db: Source,
     pub verification: Verification,
@@ -29,7 +30,8 @@ pub(crate) struct JoinedDb<'a> {
 }
 
 impl<'a> SameHistoryCopies<'a> {
-    /// Returns the newest complete db if there is one, and then the newest of all if that has more.
+    /// Builds dbs from this family. Returns the newest complete db if there is one, and then the
+    /// newest of all if that has more entries.
     pub fn join(&self, progress: &dyn Progress) -> Result<Vec<JoinedDb<'a>>, Error> {
         let mut merged = MergedDbsAndWals::new(self, progress)?;
         let mut newest_plan = merged.plan_up_to_newest_entry();
@@ -39,23 +41,21 @@ impl<'a> SameHistoryCopies<'a> {
         }
 
         let newest_index = newest_plan.last_index;
-        let is_newest_verified = newest_plan.is_verified_and_has_full_history();
+        let is_newest_verified = newest_plan.is_fully_verified();
         let newest_db = build_and_verify(&merged, newest_plan, progress)?;
-        if is_newest_verified
-            && newest_db.as_ref().is_some_and(|db| db.join_report.found_no_loss_or_contradiction())
-        {
+        if is_newest_verified && newest_db.as_ref().is_some_and(|db| db.join_report.is_complete()) {
             return Ok(Vec::from_iter(newest_db));
         }
 
         // An earlier start can avoid unverified records, because the replay creates them anew.
-        let mut fallback_plans = merged.plans_that_yield_complete_state();
+        let mut fallback_plans = merged.complete_plans();
         fallback_plans.stable_sort_by_key(|plan| {
             Reverse((plan.last_index, plan.yields_verified_state(), plan.records.has_full_history))
         });
         for plan in fallback_plans {
             let lacks_newest_entries = plan.last_index < newest_index;
             let Some(db) = build_and_verify(&merged, plan, progress)? else { continue };
-            if db.join_report.found_no_loss_or_contradiction() {
+            if db.join_report.is_complete() {
                 let mut dbs = vec![db];
                 if lacks_newest_entries {
                     dbs.extend(newest_db);
@@ -68,7 +68,9 @@ impl<'a> SameHistoryCopies<'a> {
     }
 }
 
-/// Returns `None` if no server would start on the result.
+/// Builds the db of `plan`, replays the WAL on it, and verifies it. If an incomplete db is
+/// unusable, it is built once more without its old revisions. Returns `None` if no server would
+/// start on the result.
 fn build_and_verify<'a>(
     merged: &MergedDbsAndWals<'_, 'a>,
     mut plan: DbRebuildPlan<'a>,
@@ -88,7 +90,7 @@ fn build_and_verify<'a>(
             start_db.overlaid(replay.patch.offset, &replay.patch.writes()).map_err(Error::Apply)?;
         let verification =
             verify(&Image::without_trailer(db.bytes()), Limits::default(), progress)?;
-        if report.found_no_loss_or_contradiction()
+        if report.is_complete()
             && let Some(reason) = find_contradiction(&verification, &replay)
         {
             report.report_possible_data_loss(format!(
@@ -97,7 +99,7 @@ fn build_and_verify<'a>(
         }
 
         if verification.is_usable() {
-            let is_complete = report.found_no_loss_or_contradiction();
+            let is_complete = report.is_complete();
             let db = if is_complete { db } else { record_gaps(db, merged, &plan)? };
             let entries = merged.wal.entries_between(0, plan.last_index).to_vec();
             return Ok(Some(JoinedDb {
@@ -110,20 +112,17 @@ fn build_and_verify<'a>(
         }
 
         let keeps_several_records_per_key = plan.records.compact_revision < start.revision;
-        let may_old_records_contradict_newer =
-            keeps_several_records_per_key && !report.found_no_loss_or_contradiction();
-        if !may_old_records_contradict_newer {
+        let may_old_records_conflict = keeps_several_records_per_key && !report.is_complete();
+        if !may_old_records_conflict {
             return Ok(None);
         }
-        let compact_revision_without_history = start.revision;
-        plan.records = merged.select_records_at(
-            start,
-            compact_revision_without_history,
-            &plan.non_key_buckets,
-        );
+
+        // Compact up to the start of the replay, which leaves one record for each key.
+        plan.records = merged.select_records_at(start, start.revision, &plan.non_key_buckets);
     }
 }
 
+/// Describes how the joined records contradict each other or the WAL, if they do.
 fn find_contradiction<'v>(
     verification: &'v Verification,
     replay: &ReplayResult,

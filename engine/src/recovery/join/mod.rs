@@ -1,8 +1,20 @@
 //! Builds one db from damaged copies of one history. It does not judge whether the result is the
-//! newest data; the ledger does.
+//! newest data; `recovery::ledger` does, by checking it for the writes of every input.
 //!
 //! A record never changes, and only a compaction removes it. An entry is the same in every WAL that
 //! has its index and term.
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | copy | What can be read of one input. |
+//! | family | The copies that have one history. They are joined into one db. |
+//! | base copy | The copy of a family whose leaf pages stay in place in the joined db. |
+//! | history | In `slot` and its users, the records of the bucket `key` in the order of their revisions, with the gaps between them. |
+//! | transaction, txn | The records of one main revision. |
+//! | bbolt commit | One state of a db file, with the raft index that it had applied. A file can contain several. |
+//! | proven, guessed | A revision or record is proven if the dbs and WALs allow no other, and guessed if it is only the likeliest. |
+//! | unverified | A record or key that may be wrong, for an `UnverifiedReason`. |
+//! | plan | The revision at which the joined records end, and the WAL entries to replay from there. |
 //!
 //! | file | question |
 //! | --- | --- |

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::slot::{
-    FIRST_WRITE_REVISION, GapKind, HistoryItem, UnverifiedReason, history_of_txn,
-    last_txn_with_records_before,
+    FIRST_WRITE_REVISION, GapKind, HistoryItem, UnverifiedReason, history_of_txn, last_txn_before,
 };
 use crate::{
     formats::pb::{
@@ -14,17 +13,19 @@ use crate::{
     input::replay::kv::{Condition, Interval},
 };
 
+/// The last known state of a key, and whether a missing record can have changed it.
 pub(super) struct KeyLookup<'k, 'a> {
     pub live_record: Option<&'k HistoryItem<'a>>,
     pub is_certain_despite_gaps: bool,
 }
 
+/// The result of one comparison of a transaction.
 pub(super) struct CompareOutcome {
     pub likely_holds: bool,
     pub is_certain: bool,
 }
 
-/// The history up to some revision.
+/// The history up to some revision, indexed by key and lease. It may have gaps.
 #[derive(Default)]
 pub(super) struct PartialKeySpace<'a> {
     pub history: Vec<HistoryItem<'a>>,
@@ -37,11 +38,12 @@ pub(super) struct PartialKeySpace<'a> {
 }
 
 impl<'a> PartialKeySpace<'a> {
+    /// Appends `item`, and notes the gap before it, if there is one.
     pub fn push(&mut self, item: HistoryItem<'a>) {
         if let Some(last) = self.history.last()
             && last.has_gap_after()
         {
-            self.last_incomplete_revision = last_txn_with_records_before(item.revision);
+            self.last_incomplete_revision = last_txn_before(item.revision);
             self.worst_gap = GapKind::worse_of(self.worst_gap, last.gap_after);
         }
 
@@ -58,7 +60,8 @@ impl<'a> PartialKeySpace<'a> {
         self.history.push(item);
     }
 
-    /// Nothing may be missing before or between the items that are removed.
+    /// Removes the items from position `history_len` on. Nothing may be missing before or between
+    /// them, because the notes about gaps are not rolled back.
     pub fn roll_back_to(&mut self, history_len: usize) {
         let removed =
             self.history.drain(history_len..).zip(self.previous_positions.drain(history_len..));
@@ -76,7 +79,7 @@ impl<'a> PartialKeySpace<'a> {
         self.history.get(*self.latest_position_by_key.get(key)?)
     }
 
-    /// Includes deleted keys.
+    /// Returns the keys from `first_key` on, in order, including deleted ones.
     pub fn keys_from(&self, first_key: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
         self.latest_position_by_key.range(first_key..).map(|(key, _)| *key)
     }
@@ -85,13 +88,15 @@ impl<'a> PartialKeySpace<'a> {
         self.all_keys_by_lease.get(&lease).into_iter().flatten().copied()
     }
 
-    pub fn may_have_lost_live_keys_before(&self, revision: i64) -> bool {
+    /// Whether a gap may hide a record that was still live just before `revision`.
+    pub fn may_lack_live_keys(&self, revision: i64) -> bool {
         let are_missing_records_obsolete = self.worst_gap.compacted_no_later_than < revision;
         !are_missing_records_obsolete
     }
 
+    /// Looks up `key` as the transaction `revision`, the next to be appended, would see it.
     pub fn look_up_before(&self, key: &[u8], revision: i64) -> KeyLookup<'_, 'a> {
-        let are_all_keys_known = !self.may_have_lost_live_keys_before(revision);
+        let are_all_keys_known = !self.may_lack_live_keys(revision);
         let Some(last_known) = self.latest_record(key) else {
             return KeyLookup { live_record: None, is_certain_despite_gaps: are_all_keys_known };
         };
@@ -111,6 +116,8 @@ impl<'a> PartialKeySpace<'a> {
         KeyLookup { live_record: is_live.then_some(last_known), is_certain_despite_gaps }
     }
 
+    /// Evaluates a comparison of the transaction `txn_revision`. One on a range of keys is only
+    /// guessed to hold.
     pub fn evaluate_compare(&self, compare: &Compare, txn_revision: i64) -> CompareOutcome {
         let single_key = Interval::new(&compare.key, &compare.range_end).single();
         let guess_for_key_range = CompareOutcome { likely_holds: true, is_certain: false };
@@ -135,17 +142,16 @@ impl<'a> PartialKeySpace<'a> {
 
         let expects_existing_key = |mod_revision: &i64| *mod_revision > 0;
         match demanded(compare).filter(expects_existing_key) {
-            Some(expected_revision) => self.evaluate_mod_revision_if_records_may_be_lost(
-                key,
-                expected_revision,
-                txn_revision,
-                likely_holds,
-            ),
+            Some(expected_revision) => {
+                self.evaluate_mod_revision(key, expected_revision, txn_revision, likely_holds)
+            }
             None => CompareOutcome { likely_holds, is_certain: false },
         }
     }
 
-    fn evaluate_mod_revision_if_records_may_be_lost(
+    /// Evaluates the comparison that `key` has the mod revision `expected_revision`, when records
+    /// of the key may be lost. `holds_for_known_records` is the result without those.
+    fn evaluate_mod_revision(
         &self,
         key: &[u8],
         expected_revision: i64,
@@ -169,10 +175,10 @@ impl<'a> PartialKeySpace<'a> {
             };
         }
 
-        let may_client_have_read_lost_record =
+        let may_match_lost_record =
             !history_of_txn(&self.history, expected_revision).iter().any(HistoryItem::is_record);
         CompareOutcome {
-            likely_holds: holds_for_known_records || may_client_have_read_lost_record,
+            likely_holds: holds_for_known_records || may_match_lost_record,
             is_certain: false,
         }
     }

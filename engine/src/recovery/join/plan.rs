@@ -3,14 +3,14 @@
 use std::{cmp::Reverse, ops::RangeInclusive};
 
 use super::{
-    anchors::{RevisionAtIndex, split_wal_and_infer_revisions},
+    anchors::{RevisionAtIndex, infer_wal_revisions},
     chain::JoinedWal,
     copy::{intact_bucket, scheduled_compact_revision},
     cut::{RecordSelection, gaps_up_to},
     family::SameHistoryCopies,
     fill::fill_history_from_wal,
-    history::{fill_gaps_with_unverified_db_records, merge_db_records},
-    slot::{EMPTY_STORE_REVISION, HistoryItem, last_txn_with_records_up_to},
+    history::{add_unverified_records, merge_db_records},
+    slot::{EMPTY_STORE_REVISION, HistoryItem, last_txn_up_to},
     tables::{BboltCommits, EMPTY_STORE_INDEX, MergedBucketCopies, NonKeyBucketGroup},
 };
 use crate::{
@@ -45,17 +45,20 @@ impl DbRebuildPlan<'_> {
             && self.non_key_buckets.iter().all(|buckets| buckets.is_complete)
     }
 
+    /// Whether the state is complete, no key is unverified, and the copies of the other buckets
+    /// agree.
     pub fn yields_verified_state(&self) -> bool {
         self.yields_complete_state()
             && self.records.unverified_keys_by_reason.is_empty()
             && !self.non_key_buckets.iter().any(|buckets| buckets.copies_differ)
     }
 
-    pub fn is_verified_and_has_full_history(&self) -> bool {
+    pub fn is_fully_verified(&self) -> bool {
         self.yields_verified_state() && self.records.has_full_history
     }
 }
 
+/// The entries to replay: those after `start`, up to `last_index`.
 #[derive(Clone, Copy)]
 struct ReplayRange {
     last_index: u64,
@@ -68,14 +71,16 @@ pub(super) struct MergedDbsAndWals<'f, 'a> {
     pub wal: JoinedWal<'a>,
     pub bbolt_commits: BboltCommits<'f, 'a>,
     history: Vec<HistoryItem<'a>>,
-    /// Ascending.
+    /// The positions from which the WAL could be replayed, ascending.
     replay_start_candidates: Vec<RevisionAtIndex>,
-    /// The index and the revision can come from different dbs, so the pair is only a guess.
+    /// The highest index and revision of any db. They can come from different dbs, so the pair is
+    /// only a guess.
     newest_db_position: RevisionAtIndex,
-    revisions_with_guessed_tombstones: Vec<i64>,
+    guessed_tombstone_revisions: Vec<i64>,
 }
 
 impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
+    /// Joins the WALs and merges the records of the dbs. The gaps are only filled by `fill_gaps`.
     pub fn new(
         inputs: &'f SameHistoryCopies<'a>,
         progress: &dyn Progress,
@@ -96,9 +101,8 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
             .fold(db_compact_revision, i64::max);
         let history = merge_db_records(inputs, max_compact_revision, progress)?;
 
-        let last_revision = history
-            .last()
-            .map_or(EMPTY_STORE_REVISION, |last| last_txn_with_records_up_to(last.revision));
+        let last_revision =
+            history.last().map_or(EMPTY_STORE_REVISION, |last| last_txn_up_to(last.revision));
         let newest_db_position = RevisionAtIndex {
             index: applied_index,
             revision: last_revision.max(db_compact_revision),
@@ -112,7 +116,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
             history,
             replay_start_candidates,
             newest_db_position,
-            revisions_with_guessed_tombstones: Vec::new(),
+            guessed_tombstone_revisions: Vec::new(),
         })
     }
 
@@ -123,30 +127,33 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         plan.records.history_positions.iter().map(|position| &self.history[*position])
     }
 
-    /// A proven transaction may still have deleted other keys than those that seem to exist.
+    /// Returns what is proven about `item`. A tombstone from the WAL may be only assumed, because
+    /// even a proven transaction may have deleted other keys than those that seem to exist.
     pub fn proof_of(&self, item: &HistoryItem<'_>) -> Proof {
         let is_guessed_tombstone = item.tombstone
             && !item.is_in_any_db()
-            && self.revisions_with_guessed_tombstones.binary_search(&item.revision.main).is_ok();
+            && self.guessed_tombstone_revisions.binary_search(&item.revision.main).is_ok();
         if is_guessed_tombstone { Proof::Assumed } else { item.proof() }
     }
 
-    /// If so, the WAL has nothing to add to the records of `plan`.
+    /// Whether `plan` is verified, has its full history, and two members have each of its records
+    /// without dispute. If so, the WAL has nothing to add to them.
     pub fn is_confirmed_by_two_members(&self, plan: &DbRebuildPlan<'_>) -> bool {
         let is_confirmed = |item: &HistoryItem<'_>| {
             !item.do_intact_dbs_disagree
                 && self.inputs.count_distinct_members(item.found_in_dbs) > 1
         };
-        plan.is_verified_and_has_full_history() && self.selected_records(plan).all(is_confirmed)
+        plan.is_fully_verified() && self.selected_records(plan).all(is_confirmed)
     }
 
-    /// Adds what the WAL proves, and then what is only likely.
+    /// Fills the gaps in the history with the records that the WAL proves, and then with those that
+    /// are only likely.
     pub fn fill_gaps(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
-        let wal_parts = split_wal_and_infer_revisions(
+        let wal_parts = infer_wal_revisions(
             &self.wal,
             &self.history,
             &self.replay_start_candidates,
-            self.first_index_that_auth_or_alarm_may_reject(),
+            self.first_rejectable_index(),
         );
         let filled = fill_history_from_wal(
             self.inputs,
@@ -158,17 +165,17 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         )?;
 
         self.history = filled.history;
-        self.revisions_with_guessed_tombstones = filled.revisions_with_guessed_tombstones;
+        self.guessed_tombstone_revisions = filled.guessed_tombstone_revisions;
         self.replay_start_candidates.extend(filled.replay_start_candidates);
         self.replay_start_candidates.sort_unstable();
         self.replay_start_candidates.dedup();
 
-        fill_gaps_with_unverified_db_records(&mut self.history, self.inputs);
+        add_unverified_records(&mut self.history, self.inputs);
         Ok(())
     }
 
     /// The first entry that servers may have refused, because of authentication or an alarm.
-    fn first_index_that_auth_or_alarm_may_reject(&self) -> u64 {
+    fn first_rejectable_index(&self) -> u64 {
         const FROM_THE_START: u64 = 0;
         const NEVER: u64 = u64::MAX;
 
@@ -206,7 +213,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         }
     }
 
-    /// Uses the newest records and entries, even if earlier ones are missing.
+    /// Plans a db with the newest records and entries, even if earlier ones are missing.
     pub fn plan_up_to_newest_entry(&self) -> DbRebuildPlan<'a> {
         let after_all_dbs = self
             .replay_start_candidates
@@ -220,27 +227,29 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         self.plan_replay(ReplayRange { start, last_index: last_wal_index.max(start.index) })
     }
 
+    /// Guesses a start for the replay if no candidate has reached the newest db.
     fn guess_position_after_all_dbs(&self) -> RevisionAtIndex {
         let last_candidate =
             self.replay_start_candidates.last().copied().unwrap_or(self.newest_db_position);
         let revision = self.newest_db_position.revision.max(last_candidate.revision);
 
         // A db can have records beyond its last readable commit. Each revision took an entry.
-        let entries_needed_for_later_revisions = revision.abs_diff(last_candidate.revision);
+        let min_extra_entries = revision.abs_diff(last_candidate.revision);
         let index = last_candidate
             .index
-            .saturating_add(entries_needed_for_later_revisions)
+            .saturating_add(min_extra_entries)
             .max(self.newest_db_position.index);
         RevisionAtIndex { index, revision, is_revision_guessed: true }
     }
 
-    /// Those that reach furthest come first.
-    pub fn plans_that_yield_complete_state(&self) -> Vec<DbRebuildPlan<'a>> {
+    /// Returns the plans that give a complete state from a proven start, those that reach furthest
+    /// first. Only the best [`MAX_TRIED_STARTS`] starts and the empty store are tried.
+    pub fn complete_plans(&self) -> Vec<DbRebuildPlan<'a>> {
         let mut ranges = Vec::new();
         for &start in
             self.replay_start_candidates.iter().filter(|candidate| !candidate.is_revision_guessed)
         {
-            if self.does_compaction_explain_gaps_up_to(start.revision) {
+            if self.are_gaps_compacted(start.revision) {
                 let last_index = self.wal.last_index_reachable_from(start.index);
                 ranges.push(ReplayRange { last_index, start });
             }
@@ -260,11 +269,13 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         plans
     }
 
-    fn does_compaction_explain_gaps_up_to(&self, revision: i64) -> bool {
+    fn are_gaps_compacted(&self, revision: i64) -> bool {
         gaps_up_to(&self.history, revision)
             .all(|gap| gap.kind.is_explained_by_compaction_at(revision))
     }
 
+    /// Selects the records of the db at `position`. The leases in `non_key_buckets` show which keys
+    /// have probably been deleted with their lease.
     pub fn select_records_at(
         &self,
         position: RevisionAtIndex,
@@ -295,6 +306,8 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         )
     }
 
+    /// Chooses the buckets and records of the db at the start of `range`, and finds the entries
+    /// that the replay lacks.
     fn plan_replay(&self, range: ReplayRange) -> DbRebuildPlan<'a> {
         let ReplayRange { start, last_index } = range;
         let non_key_buckets = NonKeyBucketGroup::ALL
@@ -308,7 +321,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         let mut records = self.select_records_at(start, min_compact_revision, &non_key_buckets);
         let is_in_uncompacted_history =
             |&revision: &i64| revision > records.compact_revision && revision <= start.revision;
-        if self.revisions_with_guessed_tombstones.iter().any(is_in_uncompacted_history) {
+        if self.guessed_tombstone_revisions.iter().any(is_in_uncompacted_history) {
             records.has_full_history = false;
         }
 
@@ -330,6 +343,8 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
     }
 }
 
+/// Returns the raft index and revision of each bbolt commit that has both, and of the empty store
+/// if the cluster began with one.
 fn db_commit_positions(bbolt_commits: &BboltCommits<'_, '_>) -> Vec<RevisionAtIndex> {
     let mut positions = Vec::new();
     if bbolt_commits.cluster_began_empty {
@@ -352,7 +367,8 @@ fn db_commit_positions(bbolt_commits: &BboltCommits<'_, '_>) -> Vec<RevisionAtIn
     positions
 }
 
-/// One of two dbs that contradict each other is damaged, or has lost a write.
+/// Keeps the positions that have more supporters than each one that contradicts them, and sorts
+/// them. One of two dbs that contradict each other is damaged, or has lost a write.
 fn drop_contradicted_positions(positions: &[RevisionAtIndex]) -> Vec<RevisionAtIndex> {
     let count_supporters = |position: &RevisionAtIndex| {
         positions.iter().filter(|other| position.is_consistent_with(**other)).count()
@@ -369,7 +385,8 @@ fn drop_contradicted_positions(positions: &[RevisionAtIndex]) -> Vec<RevisionAtI
     kept
 }
 
-/// Returns `None` if damage hides the answer.
+/// Whether authentication is enabled or an alarm is active. Returns `None` if damage hides the
+/// answer.
 fn has_auth_or_alarm(commit: &SalvagedCommit) -> Option<bool> {
     let enabled_flag = intact_bucket(commit, bucket::AUTH)?.get(auth::ENABLED.as_bytes());
     let is_auth_enabled = enabled_flag.is_some_and(|flag| *flag == [1]);

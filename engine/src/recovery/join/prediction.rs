@@ -13,11 +13,13 @@ use crate::{
     input::replay::kv::Interval,
 };
 
+/// What the entries alone show about the outcome of one request.
 #[derive(Clone, Copy)]
 pub(super) struct WritePrediction {
     /// Whether a server may have refused the request, for a reason outside the key space.
     pub may_fail: bool,
-    /// Most puts succeed, and so do the deletions of keys that were put.
+    /// Whether it probably creates a revision. Most puts succeed, and so do the deletions of keys
+    /// that were put.
     pub likely_creates_revision: bool,
     pub certainly_creates_revision: bool,
 }
@@ -36,7 +38,8 @@ pub(super) struct NewRevisionPredictor {
 }
 
 impl NewRevisionPredictor {
-    /// Must see every request in order, including those that write no key.
+    /// Predicts whether `request` creates a revision, and applies it to the tracked keys and
+    /// leases. It must be called for every request in order, including those that write no key.
     pub fn simulate_request(
         &mut self,
         request: &InternalRaftRequest,

@@ -17,8 +17,9 @@ use crate::{
 const MAX_COMPARED_REVISIONS: i64 = 8;
 const MAX_SEARCHED_ENTRIES: usize = 256;
 
+/// A copy with its intact records sorted for comparison.
 pub(super) struct ComparableCopy<'a> {
-    /// Among the copies of all families.
+    /// Its position among the copies of all families.
     pub position: usize,
     pub copy: &'a ReadableCopy<'a>,
     /// Ascending by revision.
@@ -44,10 +45,10 @@ impl<'a> ComparableCopy<'a> {
             .filter(|record| record.revision().main == revision)
     }
 
+    /// Whether the last writes of this copy's db are in the WAL of `other`, up to the same raft
+    /// index.
     fn has_applied_wal_of(&self, other: &ReadableCopy<'_>) -> bool {
-        self.copy
-            .bbolt_commits_outside_free_pages()
-            .any(|db_commit| self.last_puts_match_wal(db_commit, other))
+        self.copy.unfreed_commits().any(|db_commit| self.last_puts_match_wal(db_commit, other))
     }
 
     /// Whether `other` has logged the last writes of `db_commit` in order, including a put.
@@ -77,8 +78,8 @@ impl<'a> ComparableCopy<'a> {
                     has_matching_put |= !record.tombstone;
                     break;
                 }
-                let would_have_written_other_record = always_creates_revision(&request);
-                if would_have_written_other_record {
+                let must_have_written = always_creates_revision(&request);
+                if must_have_written {
                     return false;
                 }
             }
@@ -93,7 +94,7 @@ pub(super) struct CopyRelation {
     agrees_at_some_raft_index: bool,
     has_same_members: bool,
     pub has_diverged: bool,
-    pub last_revision_of_common_history: i64,
+    pub last_shared_revision: i64,
 }
 
 impl CopyRelation {
@@ -102,24 +103,24 @@ impl CopyRelation {
     }
 
     pub fn may_share_records(&self) -> bool {
-        let has_common_put = self.last_revision_of_common_history > 0;
+        let has_common_put = self.last_shared_revision > 0;
         has_common_put || (self.has_same_members && !self.has_diverged)
     }
 
+    /// Compares the records, bbolt commits and WALs of two copies, and adds what they show.
     pub fn add_comparison(&mut self, left: &ComparableCopy<'_>, right: &ComparableCopy<'_>) {
         let records = compare_records(left, right);
-        self.last_revision_of_common_history =
-            self.last_revision_of_common_history.max(records.last_equal_put_revision);
+        self.last_shared_revision = self.last_shared_revision.max(records.last_equal_put_revision);
         self.has_diverged |= records.has_diverged
             || cluster_ids_differ(left.copy, right.copy)
-            || may_have_forced_new_cluster_without(left.copy, right.copy)
-            || may_have_forced_new_cluster_without(right.copy, left.copy);
+            || may_have_forced_out(left.copy, right.copy)
+            || may_have_forced_out(right.copy, left.copy);
         self.agrees_at_some_raft_index |=
             left.has_applied_wal_of(right.copy) || right.has_applied_wal_of(left.copy);
 
         let has_equal_put = records.last_equal_put_revision > 0;
-        for left_commit in left.copy.bbolt_commits_outside_free_pages() {
-            for right_commit in right.copy.bbolt_commits_outside_free_pages() {
+        for left_commit in left.copy.unfreed_commits() {
+            for right_commit in right.copy.unfreed_commits() {
                 self.has_same_members |= have_same_member_ids(left_commit, right_commit);
                 self.agrees_at_some_raft_index |=
                     has_equal_put && are_at_same_entry(left_commit, right_commit);
@@ -129,6 +130,9 @@ impl CopyRelation {
         self.compare_wals(left.copy, right.copy);
     }
 
+    /// Compares the entries that both WALs have at the same index. An equal request shows a shared
+    /// raft log. A difference shows divergence, unless a later leader can have replaced one of the
+    /// entries.
     fn compare_wals(&mut self, left_copy: &ReadableCopy<'_>, right_copy: &ReadableCopy<'_>) {
         let commit_index =
             |copy: &ReadableCopy<'_>| copy.commit_index_by_term.values().copied().max();
@@ -152,21 +156,23 @@ impl CopyRelation {
                 && right.is_checksum_verified
             {
                 let are_both_known_committed = Some(left.entry.index) <= committed_in_both
-                    && !left_copy.may_damage_hide_overwrite_of(left)
-                    && !right_copy.may_damage_hide_overwrite_of(right);
-                let can_be_overwrite_by_later_leader = !is_same_term && !are_both_known_committed;
-                self.has_diverged |= !can_be_overwrite_by_later_leader;
+                    && !left_copy.may_be_overwritten_unseen(left)
+                    && !right_copy.may_be_overwritten_unseen(right);
+                let may_be_overwritten = !is_same_term && !are_both_known_committed;
+                self.has_diverged |= !may_be_overwritten;
             }
         }
     }
 }
 
 struct RecordComparison {
-    /// Its revision, or 0 if there is none.
+    /// The revision of the last put that both copies have before any divergence, or 0.
     last_equal_put_revision: i64,
     has_diverged: bool,
 }
 
+/// Compares the intact records that both copies have at the same revision, up to the first
+/// difference that damage cannot explain.
 fn compare_records(
     left_copy: &ComparableCopy<'_>,
     right_copy: &ComparableCopy<'_>,
@@ -194,7 +200,8 @@ fn compare_records(
     RecordComparison { last_equal_put_revision, has_diverged: false }
 }
 
-/// Damage changes one byte, or a part of the value, and never the length.
+/// Whether two encoded records can be the same one with damage. Damage changes one byte, or a part
+/// of the value, and never the length.
 fn can_damage_explain_difference(left: &[u8], right: &[u8]) -> bool {
     let without_value =
         |record| KeyValueRef::decode(record).ok().map(|kv| KeyValueRef { value: &[], ..kv });
@@ -221,20 +228,21 @@ fn have_same_member_ids(left: &SalvagedCommit, right: &SalvagedCommit) -> bool {
     }
 }
 
+/// Whether two commits have the same index and term, and the same revision if both know it.
 fn are_at_same_entry(left: &SalvagedCommit, right: &SalvagedCommit) -> bool {
     let are_revisions_known = left.revision.is_some() && right.revision.is_some();
     let revisions_differ = are_revisions_known && left.revision != right.revision;
     left.index == right.index && left.term == right.term && !revisions_differ
 }
 
-/// `--force-new-cluster` removes the other members. A WAL shows whether a removal was forced, but
-/// a db does not.
-fn may_have_forced_new_cluster_without(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
+/// Whether `copy` may have removed the member of `other` with `--force-new-cluster`. A WAL shows
+/// whether a removal was forced, but a db does not, so there any removal counts.
+fn may_have_forced_out(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
     let Some(owner) = other.wal_owner else { return false };
     let member = MemberId(owner.node_id());
 
     let is_removed_in_db = copy
-        .bbolt_commits_outside_free_pages()
+        .unfreed_commits()
         .filter_map(|db_commit| db_commit.non_key_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     let mut removals = copy.wal_entries.iter().filter_map(|wal_entry| wal_entry.entry.removal());

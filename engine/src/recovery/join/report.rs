@@ -20,10 +20,10 @@ use crate::{
     keyspace::schema::Revision,
 };
 
-/// For the keys or ranges in one sentence.
+/// Maximum number of keys or ranges that one message lists.
 const MAX_LISTED: usize = 20;
 
-/// What a joined state took from one input.
+/// The data that a joined state took from one input.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -38,17 +38,19 @@ pub struct Taken {
     pub others: Vec<&'static str>,
 }
 
-/// How a state was joined.
+/// The sources of a joined state, and the data that is missing or unverified in it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JoinReport {
     pub contributions: Vec<Taken>,
     /// Number of records that only the WALs had.
     pub records_only_in_wal: u64,
-    /// The later revisions come from a replay.
+    /// The last revision of the joined records. The later ones come from a replay.
     pub replay_start_revision: i64,
+    /// The revision after the last entry that is known to be committed.
     pub revision_committed: i64,
     /// What no input has. With any of these, the cluster may never have had this state.
     pub missing_data: Vec<Finding>,
+    /// What comes from an intact source, but is disputed or not fully confirmed.
     pub unverified_data: Vec<Finding>,
     /// The keys that any of the findings name, in order.
     pub unverified_keys: Vec<KeyName>,
@@ -77,7 +79,7 @@ impl JoinReport {
         report
     }
 
-    pub(super) fn found_no_loss_or_contradiction(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.missing_data.is_empty()
     }
 
@@ -89,6 +91,8 @@ impl JoinReport {
         self.unverified_data.push(Finding::damage(Code::NotSettled, Place::File, message));
     }
 
+    /// Counts what each input gave, and notes the records that are not proven. A record that
+    /// several dbs have counts for the first.
     fn count_contributions(&mut self, merged: &MergedDbsAndWals<'_, '_>, plan: &DbRebuildPlan<'_>) {
         for (position, source) in merged.inputs.copies.iter().enumerate() {
             let buckets_from_source = plan
@@ -208,6 +212,7 @@ fn describe_unverified_reason(reason: UnverifiedReason) -> &'static str {
     }
 }
 
+/// Formats `ranges` for a message, such as `revisions 3 to 5`.
 fn describe_ranges<T: PartialEq + Display>(
     singular: &str,
     plural: &str,

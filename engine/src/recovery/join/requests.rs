@@ -9,7 +9,8 @@ use crate::{
     input::replay::matching::writes::{keeps_old_value_or_lease, needs_no_lease_or_old_record},
 };
 
-/// Assumes that the server admits `request`.
+/// Whether `request` has no comparison and a put that cannot fail, so that it creates a revision
+/// whatever the key space holds. This assumes that the server admits it.
 pub(super) fn always_creates_revision(request: &InternalRaftRequest) -> bool {
     let mut txns = request.txn.iter().flat_map(TxnRequest::iter);
     let is_unconditional = txns.all(|(.., txn)| txn.compare.is_empty() && txn.failure.is_empty());

@@ -16,7 +16,8 @@ const FIRST_SUB_REVISION: i64 = 0;
 /// No compaction is known to have removed the record.
 pub(super) const NEVER_COMPACTED: i64 = i64::MAX;
 
-/// What all dbs may lack between two items of the history.
+/// What all dbs may lack between two items of the history: nothing, only compacted records, or
+/// records that are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct GapKind {
     /// A compaction to this revision removes all records that are missing in the gap.
@@ -39,6 +40,7 @@ impl GapKind {
         min_by_key(left, right, |gap| gap.compacted_no_later_than)
     }
 
+    /// Whether a record with this revision can be missing in the gap.
     pub fn may_hide_record_at(self, revision: i64) -> bool {
         revision <= self.compacted_no_later_than
     }
@@ -48,6 +50,7 @@ impl GapKind {
     }
 }
 
+/// The record of a [`HistoryItem`]: encoded as a db has it, or rebuilt from a WAL entry.
 #[derive(Clone, Debug)]
 pub(super) enum ItemContent<'a> {
     /// The item only divides two gaps, at the start of a transaction.
@@ -90,7 +93,7 @@ pub(super) struct HistoryItem<'a> {
     pub content: ItemContent<'a>,
     pub gap_after: GapKind,
     /// Up to this revision, no later record of its key is missing.
-    pub no_later_write_missing_up_to: i64,
+    pub later_writes_known_to: i64,
     /// A compaction to this revision removes the record.
     pub compacted_no_later_than: i64,
     pub found_in_dbs: CopySet,
@@ -106,7 +109,7 @@ impl<'a> HistoryItem<'a> {
             tombstone: false,
             content: ItemContent::NoRecord,
             gap_after,
-            no_later_write_missing_up_to: revision.main,
+            later_writes_known_to: revision.main,
             compacted_no_later_than: NEVER_COMPACTED,
             found_in_dbs: CopySet::EMPTY,
             unverified_reason: None,
@@ -118,7 +121,9 @@ impl<'a> HistoryItem<'a> {
         Self { content, tombstone, ..Self::without_record(revision, GapKind::NO_GAP) }
     }
 
-    pub fn sentinel_to_hold_gap_at_start_of_txn(main_revision: i64) -> Self {
+    /// Creates an item without a record that sorts before the records of `main_revision`. Its
+    /// `gap_after` can then say what is missing at the start of that transaction.
+    pub fn sentinel_before(main_revision: i64) -> Self {
         Self::without_record(start_of_revision(main_revision), GapKind::NO_GAP)
     }
 
@@ -128,7 +133,7 @@ impl<'a> HistoryItem<'a> {
     }
 
     pub fn are_later_writes_known_up_to(&self, revision: i64) -> bool {
-        self.no_later_write_missing_up_to >= revision
+        self.later_writes_known_to >= revision
     }
 
     pub fn is_record(&self) -> bool {
@@ -143,7 +148,7 @@ impl<'a> HistoryItem<'a> {
         self.gap_after != GapKind::NO_GAP
     }
 
-    pub fn clone_with_nothing_missing_after(&self) -> Self {
+    pub fn clone_without_gap(&self) -> Self {
         Self { gap_after: GapKind::NO_GAP, ..self.clone() }
     }
 
@@ -163,6 +168,7 @@ impl<'a> HistoryItem<'a> {
         }
     }
 
+    /// Translates `unverified_reason` into what is proven about the record, and what is assumed.
     pub fn proof(&self) -> Proof {
         match self.unverified_reason {
             None => Proof::Proven,
@@ -172,7 +178,8 @@ impl<'a> HistoryItem<'a> {
         }
     }
 
-    /// The WAL may overrule such a record.
+    /// Whether the record may be wrong, or another intact copy differs. The WAL may overrule it
+    /// then.
     pub fn is_unverified_or_disputed(&self) -> bool {
         self.unverified_reason.is_some() || self.do_intact_dbs_disagree
     }
@@ -190,21 +197,23 @@ impl<'a> HistoryItem<'a> {
     }
 }
 
+/// Whether `revision` is that of a sentinel, which sorts before all records of its transaction.
 pub(super) fn is_start_of_revision(revision: Revision) -> bool {
     revision.sub < FIRST_SUB_REVISION
 }
 
+/// Whether no record of the same transaction can come before `revision`.
 pub(super) fn is_on_txn_boundary(revision: Revision) -> bool {
     is_start_of_revision(revision) || revision.sub == FIRST_SUB_REVISION
 }
 
 /// The highest transaction that can have a record before `revision`.
-pub(super) fn last_txn_with_records_before(revision: Revision) -> i64 {
+pub(super) fn last_txn_before(revision: Revision) -> i64 {
     if is_on_txn_boundary(revision) { revision.main - 1 } else { revision.main }
 }
 
 /// The highest transaction that can have a record at or before `revision`.
-pub(super) fn last_txn_with_records_up_to(revision: Revision) -> i64 {
+pub(super) fn last_txn_up_to(revision: Revision) -> i64 {
     if is_start_of_revision(revision) { revision.main - 1 } else { revision.main }
 }
 
@@ -212,6 +221,7 @@ pub(super) fn are_consecutive_in_txn(revision: Revision, next: Revision) -> bool
     revision.main == next.main && revision.sub + 1 == next.sub
 }
 
+/// Returns the items whose main revision is above `after_revision` and at most `last_revision`.
 pub(super) fn history_between<'s, 'a>(
     history: &'s [HistoryItem<'a>],
     after_revision: i64,
@@ -232,7 +242,7 @@ pub(super) fn position_of(history: &[HistoryItem<'_>], revision: Revision) -> Op
     history.binary_search_by_key(&revision, |item| item.revision).ok()
 }
 
-/// Keeps the first item of each revision.
+/// Sorts the items by revision, and keeps the first item of each.
 pub(super) fn sort_and_dedup(history: &mut Vec<HistoryItem<'_>>) {
     history.sort_by_key(|item| item.revision);
     history.dedup_by_key(|item| item.revision);
@@ -243,9 +253,9 @@ pub(super) fn gap_after_revision(history: &[HistoryItem<'_>], revision: Revision
     let (earlier, later) =
         history.split_at(history.partition_point(|item| item.revision <= revision));
 
-    let does_first_record_of_txn_follow = is_start_of_revision(revision)
+    let first_record_follows = is_start_of_revision(revision)
         && later.first().is_some_and(|next| are_consecutive_in_txn(revision, next.revision));
-    if does_first_record_of_txn_follow {
+    if first_record_follows {
         return GapKind::NO_GAP;
     }
     earlier.last().map_or(GapKind::POSSIBLE_DATA_LOSS, |item| item.gap_after)

@@ -32,6 +32,7 @@ pub(super) enum NonKeyBucketGroup {
 impl NonKeyBucketGroup {
     pub const ALL: [Self; 3] = [Self::LeasesAndAlarms, Self::Auth, Self::MembershipAndMeta];
 
+    /// Returns the name of the group in reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::LeasesAndAlarms => "leases",
@@ -51,7 +52,7 @@ impl NonKeyBucketGroup {
         }
     }
 
-    /// Returns `None` if `entry` is only about keys.
+    /// Returns the group that `entry` can change, or `None` if it is only about keys.
     pub fn changed_by(entry: &Decoded) -> Option<Self> {
         let Decoded::Request(request) = entry else { return Some(Self::MembershipAndMeta) };
         let is_about_keys = request.put.is_some()
@@ -77,6 +78,7 @@ impl NonKeyBucketGroup {
     }
 }
 
+/// A bbolt commit, with the position in the family of the copy that has it.
 struct CommitInFile<'a> {
     file_index: usize,
     commit: &'a SalvagedCommit,
@@ -90,6 +92,7 @@ pub(super) struct BboltCommits<'f, 'a> {
 }
 
 impl<'f, 'a> BboltCommits<'f, 'a> {
+    /// Collects the commits, except those on free pages that may be from before a restore.
     pub fn collect(inputs: &'f SameHistoryCopies<'a>, wal: &JoinedWal<'a>) -> Self {
         let cluster_began_empty =
             inputs.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
@@ -100,7 +103,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
                 // A restore keeps the free pages of the snapshot, with commits of the old cluster.
                 let is_leftover_on_free_pages = commit.has_freed_root;
                 let may_predate_restore = is_leftover_on_free_pages && !cluster_began_empty;
-                if !may_predate_restore || does_wal_confirm_index_and_term(commit, wal) {
+                if !may_predate_restore || is_confirmed_by_wal(commit, wal) {
                     commits.push(CommitInFile { file_index, commit });
                 }
             }
@@ -116,7 +119,9 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
         self.iter().filter(move |commit| commit.index <= max_index)
     }
 
-    /// The newest intact copy of `group`, or else what is left of the newest.
+    /// Returns the newest intact copy of `group` up to `max_index`, or else what is left of the
+    /// newest. It prefers an undisputed one from which the WAL leads to the newest commit without a
+    /// gap.
     pub fn choose_buckets(
         &self,
         group: NonKeyBucketGroup,
@@ -136,9 +141,9 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             if !buckets.copies_differ && can_catch_up_from(index) {
                 return buckets;
             }
-            let is_empty_store_that_cannot_catch_up =
+            let is_unusable_empty_store =
                 || index == EMPTY_STORE_INDEX && !can_catch_up_from(index);
-            if newest_complete.is_none() && !is_empty_store_that_cannot_catch_up() {
+            if newest_complete.is_none() && !is_unusable_empty_store() {
                 newest_complete = Some(buckets);
             }
         }
@@ -146,16 +151,17 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
         newest_complete.unwrap_or_else(|| self.merge_buckets_at(group, newest_index))
     }
 
+    /// Merges the buckets of `group` from all commits at `applied_index`. Each bucket is chosen by
+    /// a vote among its intact copies, or else pieced together from the damaged ones.
     fn merge_buckets_at(&self, group: NonKeyBucketGroup, applied_index: u64) -> MergedBucketCopies {
         let commits = Vec::from_iter(
             self.commits.iter().filter(|in_file| in_file.commit.index == applied_index),
         );
         let is_etcd_3_4 = commits.iter().all(|in_file| in_file.commit.term.is_none());
         // etcd 3.4 does not store its consistent index when only leases change.
-        let can_leases_change_without_new_index =
-            group == NonKeyBucketGroup::LeasesAndAlarms && is_etcd_3_4;
+        let allow_different_keys = group == NonKeyBucketGroup::LeasesAndAlarms && is_etcd_3_4;
 
-        let mut joined = MergedBucketCopies::before_merging_any_bucket(group, applied_index);
+        let mut joined = MergedBucketCopies::empty(group, applied_index);
         for name in group.bucket_names() {
             let copies = Vec::from_iter(commits.iter().filter_map(|in_file| {
                 Some(BucketInBboltCommit {
@@ -163,8 +169,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
                     table: in_file.commit.non_key_bucket(name)?,
                 })
             }));
-            let versions =
-                distinct_intact_versions(name, &copies, can_leases_change_without_new_index);
+            let versions = distinct_intact_versions(name, &copies, allow_different_keys);
             let records = match joined.choose_by_vote(versions, self.inputs) {
                 Some(records) => records,
                 None => joined.merge_damaged_copies(name, &copies, self.inputs),
@@ -185,11 +190,14 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
     }
 }
 
-fn does_wal_confirm_index_and_term(commit: &SalvagedCommit, wal: &JoinedWal<'_>) -> bool {
+/// Whether `wal` has the last entry of `commit`, or else the next one, with the commit's term if
+/// that is known.
+fn is_confirmed_by_wal(commit: &SalvagedCommit, wal: &JoinedWal<'_>) -> bool {
     let applied_or_next = wal.entries_between(commit.index - 1, commit.index.saturating_add(1));
     applied_or_next.first().is_some_and(|entry| commit.term.is_none_or(|term| term == entry.term))
 }
 
+/// The buckets of one group at one raft index, merged from all copies.
 pub(super) struct MergedBucketCopies {
     pub group: NonKeyBucketGroup,
     pub applied_index: u64,
@@ -200,7 +208,7 @@ pub(super) struct MergedBucketCopies {
 }
 
 impl MergedBucketCopies {
-    fn before_merging_any_bucket(group: NonKeyBucketGroup, applied_index: u64) -> Self {
+    fn empty(group: NonKeyBucketGroup, applied_index: u64) -> Self {
         Self {
             group,
             applied_index,
@@ -211,7 +219,8 @@ impl MergedBucketCopies {
         }
     }
 
-    /// A restored cluster began with data, which an empty store lacks.
+    /// Gives the buckets the content of a new store. That is only complete if the cluster began
+    /// empty, because a restored cluster began with data.
     fn init_as_empty_store(&mut self, cluster_began_empty: bool) {
         self.is_complete = cluster_began_empty;
         if let Some(records) = self.buckets.get_mut(bucket::AUTH.as_bytes()) {
@@ -219,14 +228,15 @@ impl MergedBucketCopies {
         }
     }
 
+    /// Returns the version that the most members have, and notes if it does not outvote the others.
+    /// Returns `None` if there is no version apart from one in a file with a bad checksum.
     fn choose_by_vote(
         &mut self,
         mut versions: Vec<BucketVersion<'_>>,
         inputs: &SameHistoryCopies<'_>,
     ) -> Option<Records> {
         let votes = |version: &BucketVersion<'_>| inputs.count_distinct_members(version.found_in);
-        versions
-            .retain(|version| !inputs.is_only_source_a_file_with_bad_checksum(version.found_in));
+        versions.retain(|version| !inputs.is_single_corrupt_file(version.found_in));
         versions.stable_sort_by_key(|version| Reverse(votes(version)));
         let (winner, losers) = versions.split_first()?;
 
@@ -242,6 +252,8 @@ impl MergedBucketCopies {
         Some(winner.records.clone())
     }
 
+    /// Pieces a bucket together from damaged copies. It is complete if each range of keys survives
+    /// in some file whose checksum does not fail.
     fn merge_damaged_copies(
         &mut self,
         bucket_name: &str,
@@ -249,10 +261,8 @@ impl MergedBucketCopies {
         inputs: &SameHistoryCopies<'_>,
     ) -> Records {
         let mut trusted = copies.to_vec();
-        trusted.retain(|copy| {
-            !inputs.is_only_source_a_file_with_bad_checksum(CopySet::only(copy.file_index))
-        });
-        self.is_complete &= !trusted.is_empty() && !is_some_key_range_lost_in_all(&trusted);
+        trusted.retain(|copy| !inputs.is_single_corrupt_file(CopySet::only(copy.file_index)));
+        self.is_complete &= !trusted.is_empty() && !is_range_lost_everywhere(&trusted);
         let sources = if self.is_complete { trusted.as_slice() } else { copies };
 
         let mut merged = Records::new();
@@ -270,7 +280,8 @@ impl MergedBucketCopies {
         merged
     }
 
-    /// They come from a later release or another program.
+    /// Copies the buckets that etcd is not known to have. They come from a later release or another
+    /// program.
     fn add_unknown_buckets(&mut self, commit: &SalvagedCommit) {
         for (name, table) in &commit.non_key_buckets {
             let is_known = bucket::ALL.iter().any(|known| known.as_bytes() == name);
@@ -282,6 +293,7 @@ impl MergedBucketCopies {
     }
 }
 
+/// One copy of a bucket, with the position in the family of the copy that has it.
 #[derive(Clone, Copy)]
 struct BucketInBboltCommit<'a> {
     file_index: usize,
@@ -297,8 +309,9 @@ impl BucketInBboltCommit<'_> {
     }
 }
 
-/// If ranges overlap, the start of one lies in all of them.
-fn is_some_key_range_lost_in_all(copies: &[BucketInBboltCommit<'_>]) -> bool {
+/// Whether some key lies in a lost range of every copy. It suffices to test the starts of the
+/// ranges: if ranges overlap, the start of one lies in all of them.
+fn is_range_lost_everywhere(copies: &[BucketInBboltCommit<'_>]) -> bool {
     let mut gap_starts =
         copies.iter().flat_map(|copy| &copy.table.lost_key_ranges).map(|(start, _)| start);
     gap_starts.any(|key| copies.iter().all(|copy| copy.is_in_damaged_key_range(key)))
@@ -310,14 +323,16 @@ struct BucketVersion<'a> {
     found_in: CopySet,
 }
 
+/// Groups the intact `copies` of a bucket by their content. The newest commit of each file must
+/// come first. With `allow_different_keys`, only the keys that two copies both have must agree.
 fn distinct_intact_versions<'a>(
     bucket_name: &str,
-    newest_first_per_file: &[BucketInBboltCommit<'a>],
+    copies: &[BucketInBboltCommit<'a>],
     allow_different_keys: bool,
 ) -> Vec<BucketVersion<'a>> {
     let mut versions: Vec<BucketVersion<'a>> = Vec::new();
 
-    for copy in newest_first_per_file.iter().filter(|copy| copy.table.lost_key_ranges.is_empty()) {
+    for copy in copies.iter().filter(|copy| copy.table.lost_key_ranges.is_empty()) {
         let records = &copy.table.records;
         // The older commit of a file has no vote of its own.
         let file_already_has_version =
@@ -342,6 +357,7 @@ fn agree_on_common_keys(bucket_name: &str, left: &Records, right: &Records) -> b
     })
 }
 
+/// Whether two values of a bucket are equal, apart from the ways in which healthy members differ.
 fn are_values_equivalent(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
     if left == right {
         return true;

@@ -15,6 +15,7 @@ use crate::{
     input::replay::matching::writes::can_have_written,
 };
 
+/// The records of one revision, combined from a WAL entry and the dbs.
 #[derive(Clone)]
 pub(super) struct RebuiltTxn<'a> {
     /// Ascending by revision.
@@ -34,13 +35,15 @@ impl RebuiltTxn<'_> {
     }
 }
 
+/// Which records of the dbs a WAL entry may replace if it differs from them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConflictPolicy {
-    /// Includes disputed records. A bad file checksum alone is not enough.
+    /// This includes disputed records. A bad file checksum alone is not enough.
     WalOverrulesUnverifiedRecords,
     WalOverrulesAllRecords,
 }
 
+/// Checks the possible effects of an entry against what the dbs have at `revision`.
 pub(super) struct TxnReconciler<'s, 'a> {
     /// The whole history, as the dbs have it.
     pub db_history: &'s [HistoryItem<'a>],
@@ -49,15 +52,17 @@ pub(super) struct TxnReconciler<'s, 'a> {
 }
 
 impl<'a> TxnReconciler<'_, 'a> {
-    /// Returns `None` if `effect` cannot be this transaction.
-    pub fn rebuild_txn_if_consistent_with_dbs(
+    /// Combines `effect` with the records that the dbs have of this revision. Returns `None` if
+    /// `effect` cannot be this transaction: a certain write must match a db's record or fall into a
+    /// gap, and the request must explain every record that the dbs have.
+    pub fn rebuild_txn(
         &self,
         effect: RequestEffect<'a>,
         request: &InternalRaftRequest,
         keys: &PartialKeySpace<'a>,
     ) -> Option<RebuiltTxn<'a>> {
         let txn_items = history_of_txn(self.db_history, self.revision);
-        let gap_in_txn = self.gap_least_explained_by_compaction(txn_items);
+        let gap_in_txn = self.worst_gap(txn_items);
         let are_sub_revisions_known = effect.are_sub_revisions_known();
         let mut unmatched_db_records =
             map_of(txn_items.iter().filter_map(|item| Some((item.key_value()?.key, item))));
@@ -96,10 +101,10 @@ impl<'a> TxnReconciler<'_, 'a> {
             let is_revision_taken = are_sub_revisions_known && at_same_revision.is_some();
             let may_dbs_lack_record = gap_at_record.may_hide_record_at(self.revision);
             let fits_into_gap = may_dbs_lack_record && !is_revision_taken;
-            let do_dbs_show_key_unchanged = keys
+            let is_key_unchanged = keys
                 .latest_record(key)
                 .is_some_and(|old| old.are_later_writes_known_up_to(self.revision));
-            let may_be_lost_or_compacted = fits_into_gap && !do_dbs_show_key_unchanged;
+            let may_be_lost_or_compacted = fits_into_gap && !is_key_unchanged;
             if may_be_lost_or_compacted {
                 if !are_sub_revisions_known {
                     from_wal.revision.sub = unused_sub_revisions.next()?;
@@ -116,7 +121,7 @@ impl<'a> TxnReconciler<'_, 'a> {
             if !is_deletion_of_unknown_key {
                 return None;
             }
-            records.push(from_db.clone_with_nothing_missing_after());
+            records.push(from_db.clone_without_gap());
         }
         let cannot_have_created_revision = records.is_empty() && !effect.may_delete_unknown_keys;
         if cannot_have_created_revision {
@@ -124,14 +129,16 @@ impl<'a> TxnReconciler<'_, 'a> {
         }
 
         records.sort_by_key(|item| item.revision);
-        // Nothing else leaves the sub revisions unknown.
-        let deletes_keys_that_may_not_exist = !are_sub_revisions_known;
+
+        // Only deletions of keys that may not exist leave the sub revisions unknown.
+        let has_uncertain_deletions = !are_sub_revisions_known;
         let dbs_have_whole_txn = gap_in_txn == GapKind::NO_GAP;
-        let has_guessed_tombstones = deletes_keys_that_may_not_exist && !dbs_have_whole_txn;
+        let has_guessed_tombstones = has_uncertain_deletions && !dbs_have_whole_txn;
         Some(RebuiltTxn { records, has_guessed_tombstones })
     }
 
-    fn gap_least_explained_by_compaction(&self, txn_items: &[HistoryItem<'_>]) -> GapKind {
+    /// Returns the worst of the gaps before and after the items of this transaction.
+    fn worst_gap(&self, txn_items: &[HistoryItem<'_>]) -> GapKind {
         let gap_before_items =
             gap_after_revision(self.db_history, start_of_revision(self.revision));
         txn_items.iter().map(|item| item.gap_after).fold(gap_before_items, GapKind::worse_of)
@@ -150,7 +157,7 @@ impl<'a> TxnReconciler<'_, 'a> {
             return None;
         }
 
-        let item = from_db.clone_with_nothing_missing_after();
+        let item = from_db.clone_without_gap();
         let can_wal_check_content =
             from_wal.unverified_reason != Some(UnverifiedReason::RecordIsGuessed);
         if !can_wal_check_content {
@@ -175,14 +182,16 @@ impl<'a> TxnReconciler<'_, 'a> {
             return Some(HistoryItem { unverified_reason, ..item });
         }
 
-        if !self.may_replace_with_wal_record(from_db, stored, expected) {
+        if !self.may_wal_overrule(from_db, stored, expected) {
             return None;
         }
         let content = ItemContent::FromWal(Box::new(expected));
         Some(HistoryItem { content, found_in_dbs: CopySet::EMPTY, unverified_reason: None, ..item })
     }
 
-    fn may_replace_with_wal_record(
+    /// Whether `stored`, the record of `from_db`, can be a corrupted form of the WAL's `expected`
+    /// one, and the conflict policy lets the WAL overrule it.
+    fn may_wal_overrule(
         &self,
         from_db: &HistoryItem<'_>,
         stored: KeyValueRef<'_>,
@@ -218,6 +227,7 @@ impl<'a> TxnReconciler<'_, 'a> {
     }
 }
 
+/// Whether `item` is a tombstone that `request` can have written.
 fn is_deletion_by(request: &InternalRaftRequest, item: &HistoryItem<'_>) -> bool {
     item.tombstone
         && item.key_value().is_some_and(|kv| can_have_written(request, item.tombstone, &kv))
