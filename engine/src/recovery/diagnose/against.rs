@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::{
     Way,
-    damaged_log::{CommonRecords, compare_records_with_wal_prefix, is_replay_deterministic},
+    damaged_log::{CommonRecords, compare_with_wal_prefix, is_replay_deterministic},
     key_differences::{
         KeySpaceDifference, MAX_LISTED_RECORDS, describe_record, find_key_space_difference,
     },
@@ -27,9 +27,10 @@ use crate::{
     keyspace::snapshot::Image,
 };
 
-const EITHER_DB_OR_WAL_MAY_BE_RIGHT: [Way; 2] = [Way::Plain, Way::FromWal];
+/// The ways to read a member if the files do not show whether its db or its WAL is right.
+const DB_OR_WAL: [Way; 2] = [Way::Plain, Way::FromWal];
 
-/// Why a db could not be compared with its log.
+/// The reason why a db could not be compared with its WAL.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AgainstError {
@@ -41,13 +42,13 @@ pub enum AgainstError {
     KeySpace(#[from] mvcc::Error),
 }
 
-/// What the comparison of a db with its log shows.
+/// The result of comparing a db with its WAL.
 #[derive(Debug)]
 pub struct Against {
     /// Whether everything was compared. If the log lacks its beginning, only the newest records
     /// are.
     pub has_compared_all_records: bool,
-    /// The differences.
+    /// The differences between the db and the WAL.
     pub findings: Vec<Finding>,
     /// The ways to read the files that give a right state, if the comparison shows that.
     pub ways: Option<Vec<Way>>,
@@ -63,17 +64,18 @@ impl Against {
         Self { has_compared_all_records: false, findings, ways: None }
     }
 
-    fn is_unclear_which_is_right(&self) -> bool {
+    fn is_inconclusive(&self) -> bool {
         self.ways.as_ref().is_some_and(|methods| methods.len() > 1)
     }
 
-    fn mark_as_unclear_which_is_right(&mut self) {
-        self.ways = Some(EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec());
+    fn mark_inconclusive(&mut self) {
+        self.ways = Some(DB_OR_WAL.to_vec());
     }
 }
 
 #[derive(Default)]
 struct WalComparisonOutcome {
+    /// `None` if the comparison gave no result.
     differences: Option<Against>,
     /// `None` if the comparison covered no record of the db file.
     compared_records: Option<WalComparison>,
@@ -108,11 +110,11 @@ pub fn against_log(
 
     let is_wal_damaged = replay.broken.is_some();
     let outcome = if is_wal_damaged {
-        compare_with_wal_before_damage(opened, options, progress)?
+        compare_with_damaged_wal(opened, options, progress)?
     } else if wal.can_rebuild_db() {
         compare_with_complete_wal(opened, replay, options, progress)?
     } else {
-        check_db_has_writes_in_wal(opened, replay)?
+        check_logged_writes(opened, replay)?
     };
 
     // `Against` cannot get another field, because programs may construct it.
@@ -122,13 +124,15 @@ pub fn against_log(
     Ok(outcome.differences)
 }
 
-fn compare_with_wal_before_damage(
+/// Compares the db with the records that the intact beginning of a damaged WAL produces. This can
+/// only find changed records, not missing ones.
+fn compare_with_damaged_wal(
     opened: &Opened,
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<WalComparisonOutcome, AgainstError> {
     let CommonRecords { count: compared_count, changed } =
-        compare_records_with_wal_prefix(opened, options, progress)?;
+        compare_with_wal_prefix(opened, options, progress)?;
     let compared_records = (compared_count > 0).then_some(WalComparison::RecordsBeforeWalDamage);
     if changed.is_empty() {
         return Ok(WalComparisonOutcome { differences: None, compared_records });
@@ -150,9 +154,12 @@ fn compare_with_wal_before_damage(
     Ok(WalComparisonOutcome { differences, compared_records })
 }
 
+/// Checks that the db has the writes of the entries that are still in the WAL. This is the fallback
+/// if the db cannot be compared with one that is rebuilt from the WAL.
+///
 /// Ignores the entries before the last `--force-new-cluster`, and those that reuse a discarded
 /// index: etcd skips them if its db has already reached that index.
-fn check_db_has_writes_in_wal(
+fn check_logged_writes(
     opened: &Opened,
     replay: &Report,
 ) -> Result<WalComparisonOutcome, AgainstError> {
@@ -176,10 +183,10 @@ fn check_db_has_writes_in_wal(
     )?;
 
     // The records of later entries come from the replay, so they say nothing about the db file.
-    let has_matched_value_in_db_file = comparison
+    let matched_db_file = comparison
         .first_entry_with_stored_value
         .is_some_and(|index| index <= replay.consistent_index);
-    let was_any_record_compared = has_matched_value_in_db_file || !comparison.findings.is_empty();
+    let was_any_record_compared = matched_db_file || !comparison.findings.is_empty();
     Ok(WalComparisonOutcome {
         differences: Some(Against::partial_comparison(comparison.findings)),
         compared_records: was_any_record_compared
@@ -187,6 +194,8 @@ fn check_db_has_writes_in_wal(
     })
 }
 
+/// Rebuilds the db from a WAL that begins at entry 1, and compares all records. Falls back to
+/// [`check_logged_writes`] if `--force-new-cluster` may have caused the differences.
 fn compare_with_complete_wal(
     opened: &Opened,
     replay: &Report,
@@ -201,28 +210,27 @@ fn compare_with_complete_wal(
     if let Some(comparison) = &mut comparison
         && !comparison.findings.is_empty()
     {
-        if did_db_apply_entries_discarded_by_force_new_cluster(opened, replay, progress)? {
-            return check_db_has_writes_in_wal(opened, replay);
+        if has_applied_discarded_entries(opened, replay, progress)? {
+            return check_logged_writes(opened, replay);
         }
-        escalate_notes_unless_other_request_outcomes_reproduce_db(
-            comparison, opened, replay, progress,
-        )?;
+        escalate_unproven_notes(comparison, opened, replay, progress)?;
     }
 
     let is_db_ahead_of_wal = opened.known_current_revision() > rebuilt.known_current_revision();
     let db_may_have_extra_writes =
-        is_db_ahead_of_wal || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
-    let may_force_new_cluster_have_discarded_writes =
+        is_db_ahead_of_wal || comparison.as_ref().is_some_and(Against::is_inconclusive);
+    let may_have_discarded_writes =
         db_may_have_extra_writes && force_new_cluster_position(opened, replay).is_some();
-    if may_force_new_cluster_have_discarded_writes {
-        return check_db_has_writes_in_wal(opened, replay);
+    if may_have_discarded_writes {
+        return check_logged_writes(opened, replay);
     }
 
     let compared_records = comparison.is_some().then_some(WalComparison::AllRecords);
     Ok(WalComparisonOutcome { differences: comparison, compared_records })
 }
 
-/// The position among the WAL's entries at which `--force-new-cluster` overwrote earlier ones.
+/// Returns the position among the WAL's entries at which `--force-new-cluster` last overwrote
+/// earlier ones.
 pub(super) fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
     opened
         .raft_files()?
@@ -235,15 +243,16 @@ fn last_index_discarded_by_force_new_cluster(opened: &Opened, replay: &Report) -
     wal.last_index_discarded_by_force_new_cluster(replay.is_member_only_voter())
 }
 
-/// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
-/// are left out.
+/// Whether the leases in the db must match the applied entries. etcd 3.4 stores a lease without the
+/// index of its entry, so its db may have the leases of entries that the replay left out.
 fn are_leases_comparable(replay: &Report) -> bool {
-    let stores_leases_with_consistent_index = replay.line > Line::V3_4;
-    stores_leases_with_consistent_index || replay.has_applied_whole_wal()
+    let stores_lease_index = replay.line > Line::V3_4;
+    stores_lease_index || replay.has_applied_whole_wal()
 }
 
-/// Whether some server gets the data in `opened` from `entries` alone.
-fn can_any_outcome_of_entries_reproduce_db(
+/// Whether applying `entries` to an empty db can give the data in `opened`. Tries several outcomes
+/// for the requests whose result can vary between servers.
+fn can_reproduce_db(
     entries: &[EntryRef<'_>],
     opened: &Opened,
     replay: &Report,
@@ -270,19 +279,21 @@ fn can_any_outcome_of_entries_reproduce_db(
         are_leases_comparable: are_leases_comparable(replay),
     };
 
-    let comparison_if_wal_is_usable =
+    let outcome =
         none_if_wal_unusable(ReplayMismatch::find(replay_from_scratch, &checked_db, progress))?;
-    Ok(comparison_if_wal_is_usable.is_some_and(|mismatch| mismatch.is_none()))
+    Ok(outcome.is_some_and(|mismatch| mismatch.is_none()))
 }
 
+/// Returns the consecutive WAL entries that end with the last applied one.
 fn applied_entries<'o>(opened: &'o Opened, replay: &Report) -> Vec<EntryRef<'o>> {
     let entries = opened.raft_files().map(|files| files.as_log().unbroken_to(replay.applied_to()));
     entries.into_iter().flatten().map(|logged| logged.entry).collect()
 }
 
-/// Whether the db differs from its WAL only because it had applied entries before a forced start
-/// overrode them.
-fn did_db_apply_entries_discarded_by_force_new_cluster(
+/// Whether the db differs from its WAL only because it had already applied entries that
+/// `--force-new-cluster` then discarded. It is unknown how many it had applied, so this replays the
+/// WAL with all of them, and then with fewer and fewer.
+fn has_applied_discarded_entries(
     opened: &Opened,
     replay: &Report,
     progress: &dyn Progress,
@@ -317,15 +328,16 @@ fn did_db_apply_entries_discarded_by_force_new_cluster(
             common_prefix.chain(applied_before_discard).chain(applied_by_new_cluster).copied(),
         );
 
-        if can_any_outcome_of_entries_reproduce_db(&entries, opened, replay, progress)? {
+        if can_reproduce_db(&entries, opened, replay, progress)? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// These notes only assume that an ambiguous request caused the difference. A replay must prove it.
-fn escalate_notes_unless_other_request_outcomes_reproduce_db(
+/// Replaces the notes of `comparison` by a finding of damage, unless a replay reproduces the db.
+/// The notes only assume that an ambiguous request caused the difference.
+fn escalate_unproven_notes(
     comparison: &mut Against,
     opened: &Opened,
     replay: &Report,
@@ -335,12 +347,7 @@ fn escalate_notes_unless_other_request_outcomes_reproduce_db(
     if !comparison.findings.iter().any(blames_ambiguous_request) {
         return Ok(());
     }
-    if can_any_outcome_of_entries_reproduce_db(
-        &applied_entries(opened, replay),
-        opened,
-        replay,
-        progress,
-    )? {
+    if can_reproduce_db(&applied_entries(opened, replay), opened, replay, progress)? {
         return Ok(());
     }
 
@@ -349,10 +356,12 @@ fn escalate_notes_unless_other_request_outcomes_reproduce_db(
         explain the difference";
     comparison.findings.retain(|finding| !blames_ambiguous_request(finding));
     comparison.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
-    comparison.mark_as_unclear_which_is_right();
+    comparison.mark_inconclusive();
     Ok(())
 }
 
+/// Compares the keys, the compaction mark and the other replicated buckets of `opened` with those
+/// of `rebuilt`, which was built from the WAL alone. Returns `None` if either cannot be opened.
 fn compare_with_rebuilt_db(
     opened: &Opened,
     rebuilt: &Opened,
@@ -373,9 +382,8 @@ fn compare_with_rebuilt_db(
             .extend(find_unrequested_compaction(&from_db, &from_wal).map_err(mvcc::Error::from)?);
     }
 
-    let users_with_new_password_salt = &rebuild_report.resalted;
     let bucket_findings =
-        records::compare_with_rebuilt_buckets(&from_db, &from_wal, users_with_new_password_salt)
+        records::compare_with_rebuilt_buckets(&from_db, &from_wal, &rebuild_report.resalted)
             .map_err(mvcc::Error::from)?;
     for finding in bucket_findings {
         findings.push(explainer.explain_bucket_difference(finding));
@@ -385,6 +393,8 @@ fn compare_with_rebuilt_db(
     Ok(Some(Against::full_comparison(findings)))
 }
 
+/// Returns the ways to read the member that may give the right data, or `None` if no finding is
+/// damage.
 fn recovery_methods_if_damaged(findings: &[Finding]) -> Option<Vec<Way>> {
     let damage =
         Vec::from_iter(findings.iter().filter(|finding| finding.severity == Severity::Damage));
@@ -398,7 +408,7 @@ fn recovery_methods_if_damaged(findings: &[Finding]) -> Option<Vec<Way>> {
     if damage.into_iter().any(proves_db_wrong) {
         Some(vec![Way::FromWal])
     } else {
-        Some(EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec())
+        Some(DB_OR_WAL.to_vec())
     }
 }
 
@@ -431,34 +441,34 @@ struct DifferenceExplainer<'e> {
 }
 
 impl DifferenceExplainer<'_> {
+    /// Returns a note if an ambiguous entry can explain `difference`, and its own finding
+    /// otherwise.
     fn explain_key_difference(&self, difference: KeySpaceDifference) -> Finding {
         let KeySpaceDifference { first_revision, finding } = difference;
-        self.note_if_txn_varies_between_members(first_revision)
-            .or_else(|| self.note_if_request_outcome_depends_on_restart(&finding, first_revision))
+        self.divergent_txn_note(first_revision)
+            .or_else(|| self.ambiguous_request_note(&finding, first_revision))
             .unwrap_or(finding)
     }
 
+    /// Like [`Self::explain_key_difference`], for the buckets whose records have no revision.
     fn explain_bucket_difference(&self, finding: Finding) -> Finding {
         // Who may revoke a lease depends on its keys, which a transaction may have written on some
         // members only.
         let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
-        let is_only_in_db_or_only_in_wal_rebuild = finding.code == Code::LogDiffers;
-        let may_revoke_permission_have_differed = is_lease && is_only_in_db_or_only_in_wal_rebuild;
-        let unknown_revision = None;
-        if may_revoke_permission_have_differed
-            && let Some(note) = self.note_if_txn_varies_between_members(unknown_revision)
+        let is_on_one_side_only = finding.code == Code::LogDiffers;
+        if is_lease
+            && is_on_one_side_only
+            && let Some(note) = self.divergent_txn_note(None)
         {
             return note;
         }
 
-        self.note_if_request_outcome_depends_on_restart(&finding, unknown_revision)
-            .unwrap_or(finding)
+        self.ambiguous_request_note(&finding, None).unwrap_or(finding)
     }
 
-    fn note_if_txn_varies_between_members(
-        &self,
-        first_differing_revision: Option<i64>,
-    ) -> Option<Finding> {
+    /// Returns a note if a transaction that writes on some members only precedes the difference. If
+    /// the revision of the difference is unknown, any such transaction counts.
+    fn divergent_txn_note(&self, first_differing_revision: Option<i64>) -> Option<Finding> {
         let ambiguous_txns = &self.rebuild_report.txns_writing_on_some_members_only;
         let precedes_difference = |txn: &&DivergentTransaction| {
             first_differing_revision.is_none_or(|revision| txn.revision < revision)
@@ -474,8 +484,9 @@ impl DifferenceExplainer<'_> {
         Some(Finding::note(Code::LogDiffers, Place::File, message))
     }
 
-    /// An upgrade of the member has the same effect as a restart.
-    fn note_if_request_outcome_depends_on_restart(
+    /// Returns a note if the difference may come from a request that etcd applies differently after
+    /// a restart. An upgrade of the member has the same effect as a restart.
+    fn ambiguous_request_note(
         &self,
         finding: &Finding,
         first_differing_revision: Option<i64>,

@@ -3,6 +3,7 @@
 use super::{Diagnosis, Verdict, Way};
 use crate::base::finding::{self, Code, Finding, Place};
 
+/// A [`Diagnosis`] in progress. Adding a finding never improves the verdict.
 pub(super) struct DiagnosisBuilder {
     pub findings: Vec<Finding>,
     pub verdict: Verdict,
@@ -14,21 +15,22 @@ impl DiagnosisBuilder {
         Self { findings: Vec::new(), verdict: Verdict::Healthy, recovery_methods: vec![Way::Plain] }
     }
 
+    /// Adds `finding`, and takes `verdict` if that is worse than the current one.
     pub fn add(&mut self, verdict: Verdict, finding: Finding) {
         self.verdict = self.verdict.max(verdict);
         self.findings.push(finding);
     }
 
-    pub fn add_without_changing_verdict(&mut self, finding: Finding) {
+    pub fn add_keeping_verdict(&mut self, finding: Finding) {
         self.findings.push(finding);
     }
 
-    pub fn warn_without_changing_verdict(&mut self, code: Code, message: impl Into<String>) {
-        self.add_without_changing_verdict(Finding::warning(code, Place::File, message));
+    pub fn warn_keeping_verdict(&mut self, code: Code, message: impl Into<String>) {
+        self.add_keeping_verdict(Finding::warning(code, Place::File, message));
     }
 
     pub fn add_note(&mut self, code: Code, message: impl Into<String>) {
-        self.add_without_changing_verdict(Finding::note(code, Place::File, message));
+        self.add_keeping_verdict(Finding::note(code, Place::File, message));
     }
 
     pub fn add_warning(&mut self, verdict: Verdict, code: Code, message: impl Into<String>) {

@@ -62,7 +62,7 @@ pub fn compare(
     let mut keys_revision = common_revision;
     let is_common_revision_compacted = compact_revision > common_revision;
     let mut differing = if is_common_revision_compacted {
-        compare_keys_unchanged_since_common_revision(left, right, progress)?
+        compare_unchanged_keys(left, right, progress)?
     } else {
         compare_keys_at(left, right, common_revision, progress)?
     };
@@ -83,11 +83,12 @@ pub fn compare(
         keys_at: keys_revision,
         keys: differing.first_keys,
         count: differing.count,
-        other_revisions: differing.any_differs_in_more_than_value,
+        other_revisions: differing.metadata_differs,
     }))
 }
 
-/// The members of a healthy cluster usually have the same bytes. Checking that needs no index.
+/// Whether both have the same records up to `last_revision`. This is the fast path: the members of
+/// a healthy cluster usually have the same bytes, and checking that needs no index.
 fn have_same_records(
     left: &KeySpace<'_>,
     right: &KeySpace<'_>,
@@ -119,12 +120,13 @@ fn have_same_value(
         .are_records_equal(left_item.value, (right.value_encoding(), right_item.value))
 }
 
+/// Counts the keys whose records differ between two members, and keeps the first of them.
 struct DifferingKeys {
     left_value_encoding: ValueEncoding,
     right_value_encoding: ValueEncoding,
     first_keys: Vec<Vec<u8>>,
     count: u64,
-    any_differs_in_more_than_value: bool,
+    metadata_differs: bool,
 }
 
 impl DifferingKeys {
@@ -134,10 +136,11 @@ impl DifferingKeys {
             right_value_encoding: right.value_encoding(),
             first_keys: Vec::new(),
             count: 0,
-            any_differs_in_more_than_value: false,
+            metadata_differs: false,
         }
     }
 
+    /// Counts `key` if its two records differ. `None` means that this side does not have the key.
     fn add_if_different(
         &mut self,
         key: &[u8],
@@ -153,7 +156,7 @@ impl DifferingKeys {
         }
 
         self.count += 1;
-        self.any_differs_in_more_than_value |= match (left, right) {
+        self.metadata_differs |= match (left, right) {
             (Some(left), Some(right)) => !are_equal_except_value(&left.kv, &right.kv),
             (None, _) | (_, None) => true,
         };
@@ -171,6 +174,8 @@ pub(super) fn are_equal_except_value(left: &KeyValueRef<'_>, right: &KeyValueRef
         && left.lease == right.lease
 }
 
+/// Finds the first revision after `after_revision`, and up to `last_revision`, at which a record
+/// differs or exists on one side only.
 fn first_differing_revision(
     left: &KeySpace<'_>,
     right: &KeySpace<'_>,
@@ -195,7 +200,8 @@ struct ItemAtRevision<'a> {
     item: Item<'a>,
 }
 
-/// Ends at the first item after `last_revision`. A key that is no revision is an error.
+/// Parses the revision of each item, and ends at the first one after `last_revision`. A key that is
+/// no revision is an error.
 fn up_to_revision<'a>(
     items: impl Iterator<Item = Result<Item<'a>, bolt::Error>>,
     last_revision: i64,
@@ -207,6 +213,7 @@ fn up_to_revision<'a>(
     parsed.take_while(move |next| next.as_ref().map_or(true, |next| next.revision <= last_revision))
 }
 
+/// Returns the items of `bucket` from `first_key` on. A missing bucket is empty.
 fn items_from<'a>(
     bucket: Option<&Bucket<'a>>,
     first_key: &[u8],
@@ -217,7 +224,7 @@ fn items_from<'a>(
 
 /// Compares the keys that the newer member has not changed since the newest revision of the older
 /// one. These are in every file, whatever was compacted since.
-fn compare_keys_unchanged_since_common_revision(
+fn compare_unchanged_keys(
     left: &KeySpace<'_>,
     right: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -240,7 +247,7 @@ fn compare_keys_unchanged_since_common_revision(
     Ok(differing)
 }
 
-/// Keys whose value, lease or revision numbers differ at `revision`.
+/// Finds the keys whose value, lease or revision numbers differ at `revision`.
 fn compare_keys_at(
     left: &KeySpace<'_>,
     right: &KeySpace<'_>,

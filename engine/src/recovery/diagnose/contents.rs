@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     Verdict,
     builder::DiagnosisBuilder,
-    membership::{members_at_last_applied_entry, members_bucket},
+    membership::{members_bucket, members_from_wal},
     versions,
 };
 use crate::{
@@ -18,6 +18,7 @@ use crate::{
     keyspace::schema::{MetaRecords, Store, bucket, members, small},
 };
 
+/// Reports a downgrade in progress, the alarms, and problems with the list of members in `store`.
 pub(super) fn check_cluster_records(
     opened: &Opened,
     store: &Store<'_>,
@@ -25,7 +26,7 @@ pub(super) fn check_cluster_records(
 ) -> Result<(), bolt::Error> {
     let (meta, _) = MetaRecords::read(store)?;
     if let Some(downgrade_warning) = versions::downgrade(&meta) {
-        diagnosis.add_without_changing_verdict(downgrade_warning);
+        diagnosis.add_keeping_verdict(downgrade_warning);
     }
     check_alarms(store, diagnosis)?;
 
@@ -37,10 +38,10 @@ pub(super) fn check_cluster_records(
     Ok(())
 }
 
+/// Replaces the verification's findings about alarms by warnings that explain each of them.
 fn check_alarms(store: &Store<'_>, diagnosis: &mut DiagnosisBuilder) -> Result<(), bolt::Error> {
     // The verification reports alarms without explaining their effect on the cluster.
-    let superseded_generic_code = Code::Alarm;
-    diagnosis.remove_findings(superseded_generic_code);
+    diagnosis.remove_findings(Code::Alarm);
 
     for alarm in small::alarms(store)?.records {
         let place = Place::Record { bucket: bucket::ALARM, key: Vec::new() };
@@ -67,6 +68,7 @@ fn check_alarms(store: &Store<'_>, diagnosis: &mut DiagnosisBuilder) -> Result<(
     Ok(())
 }
 
+/// Reports if the member that wrote the WAL was removed from its cluster, or is a learner.
 fn check_local_member(
     opened: &Opened,
     removed_members: &[MemberId],
@@ -89,6 +91,8 @@ fn check_local_member(
     }
 }
 
+/// Warns about members that only the db or only raft's configuration has. Does nothing if the WAL
+/// lacks entries, because those may have changed the members.
 fn check_members_against_raft(
     opened: &Opened,
     db_members: &BTreeSet<MemberId>,
@@ -107,7 +111,7 @@ fn check_members_against_raft(
             "the db lists member {member}, which is not in the raft configuration. Restores by \
              etcd 3.4 and some 3.5 releases leave such members behind"
         );
-        diagnosis.add_without_changing_verdict(Finding::warning(
+        diagnosis.add_keeping_verdict(Finding::warning(
             Code::ZombieMember,
             members_bucket(),
             message,
@@ -117,7 +121,7 @@ fn check_members_against_raft(
     for member in raft_members.difference(db_members) {
         let message =
             format!("member {member} is in the raft configuration, but the db does not list it");
-        diagnosis.add_without_changing_verdict(Finding::warning(
+        diagnosis.add_keeping_verdict(Finding::warning(
             Code::MissingMember,
             members_bucket(),
             message,
@@ -125,12 +129,13 @@ fn check_members_against_raft(
     }
 }
 
-/// Like the db, this includes the changes that are possibly uncommitted.
+/// Returns the voters and learners after the last applied entry. Like the db, this includes the
+/// changes that are possibly uncommitted.
 fn raft_members_after_replay(opened: &Opened, replay: &Report) -> BTreeSet<MemberId> {
     let Report { notable: uncommitted_changes, .. } = replay;
     let has_uncommitted_member_change =
         uncommitted_changes.iter().any(|change| matches!(change.what, NotableKind::Membership));
-    if has_uncommitted_member_change && let Some(members) = members_at_last_applied_entry(opened) {
+    if has_uncommitted_member_change && let Some(members) = members_from_wal(opened) {
         return members.iter().map(|member| member.id).collect_set();
     }
 

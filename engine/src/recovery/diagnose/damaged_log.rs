@@ -1,4 +1,4 @@
-//! Finds the changed values of a db with the entries before the damage of its WAL.
+//! Finds changed values in a db whose WAL is damaged, using the entries before the damage.
 
 use super::{AgainstError, against::force_new_cluster_position, compare::are_equal_except_value};
 use crate::{
@@ -13,8 +13,8 @@ use crate::{
 pub(super) struct RecordDifferingFromWal {
     pub revision_key: RecordKey,
     pub key: Vec<u8>,
-    /// Set if only the value differs. Repairing a key here and not after the damage would split
-    /// its history.
+    /// The encoded record as the WAL wrote it, if only the value differs. A changed key is not
+    /// repaired, because repairing it here and not after the damage would split its history.
     pub with_repaired_value: Option<Vec<u8>>,
 }
 
@@ -25,14 +25,16 @@ pub(super) struct CommonRecords {
     pub changed: Vec<RecordDifferingFromWal>,
 }
 
-/// Also returns no records if the WAL cannot show a change, as without its beginning.
-pub(super) fn compare_records_with_wal_prefix(
+/// Rebuilds a db from the intact beginning of the WAL, and compares the records that both dbs have.
+/// Returns no records if the WAL cannot show a change, for example because its beginning is
+/// missing.
+pub(super) fn compare_with_wal_prefix(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<CommonRecords, AgainstError> {
     // The damage may be such that no entry can be applied. The diagnosis has reported it.
-    let rebuilt = last_index_in_both_db_and_intact_wal(opened)
+    let rebuilt = last_comparable_index(opened)
         .and_then(|index| opened.rebuild_from_wal(index, options, progress).ok());
     progress.go_on().map_err(mvcc::Error::from)?;
     let Some(rebuilt) = rebuilt else { return Ok(CommonRecords::default()) };
@@ -45,14 +47,17 @@ pub(super) fn compare_records_with_wal_prefix(
     Ok(common_records?)
 }
 
+/// Whether every server gets the same result from the replayed entries.
 pub(super) fn is_replay_deterministic(replay: &Report) -> bool {
     let has_member_dependent_txn = !replay.txns_writing_on_some_members_only.is_empty();
     let has_restart_dependent_entry = replay.first_request_with_ambiguous_outcome.is_some();
     !has_member_dependent_txn && !has_restart_dependent_entry
 }
 
-/// The last committed entry of the db up to which the WAL has all since the first.
-fn last_index_in_both_db_and_intact_wal(opened: &Opened) -> Option<u64> {
+/// Returns the last committed entry that the db has applied, and up to which the WAL has no gap.
+/// Returns `None` if the WAL cannot rebuild the db, or `--force-new-cluster` has overwritten
+/// entries.
+fn last_comparable_index(opened: &Opened) -> Option<u64> {
     let wal = opened.raft_files()?.as_log();
     let replay = opened.wal_replay()?;
     if !opened.wal()?.can_rebuild_db() || force_new_cluster_position(opened, replay).is_some() {
@@ -60,15 +65,13 @@ fn last_index_in_both_db_and_intact_wal(opened: &Opened) -> Option<u64> {
     }
 
     let indexes = wal.effective().into_iter().map(|logged| logged.entry.index);
-    let indexes_without_gap = 1..;
-    let (last_before_gap, _) = indexes
-        .zip(indexes_without_gap)
-        .take_while(|(index, expected)| index == expected)
-        .last()?;
+    let (last_before_gap, _) =
+        indexes.zip(1..).take_while(|(index, expected)| index == expected).last()?;
     Some(last_before_gap.min(replay.consistent_index).min(wal.hard_state.commit?))
 }
 
-/// Compares only the records that both have, because a lost entry may have been a compaction.
+/// Finds the records of `opened` that differ from those of `rebuilt`. Compares only the records
+/// that both have, because a lost entry may have been a compaction.
 fn compare_common_records(opened: &Opened, rebuilt: &Opened) -> Result<CommonRecords, mvcc::Error> {
     let db_keys = KeySpace::open(&Store::new(opened.database()?))?;
     let wal_keys = KeySpace::open(&Store::new(rebuilt.database()?))?;
@@ -78,7 +81,7 @@ fn compare_common_records(opened: &Opened, rebuilt: &Opened) -> Result<CommonRec
     let mut count = 0;
     let mut changed = Vec::new();
     let mut confirmed_change_count = 0;
-    let mut mismatches_not_outweighed_by_later_matches = 0_usize;
+    let mut pending_mismatches = 0_usize;
     for from_wal in wal_bucket.items() {
         let from_wal = from_wal?;
         let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
@@ -102,12 +105,11 @@ fn compare_common_records(opened: &Opened, rebuilt: &Opened) -> Result<CommonRec
         // Another write at this revision may mean that the server numbered its writes differently
         // from here on. As many matching writes after it rule that out.
         if is_same_write {
-            mismatches_not_outweighed_by_later_matches =
-                mismatches_not_outweighed_by_later_matches.saturating_sub(1);
+            pending_mismatches = pending_mismatches.saturating_sub(1);
         } else {
-            mismatches_not_outweighed_by_later_matches += 1;
+            pending_mismatches += 1;
         }
-        let is_revision_shift_ruled_out = mismatches_not_outweighed_by_later_matches == 0;
+        let is_revision_shift_ruled_out = pending_mismatches == 0;
         if is_revision_shift_ruled_out {
             confirmed_change_count = changed.len();
         }

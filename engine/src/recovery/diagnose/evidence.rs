@@ -22,6 +22,6 @@ pub struct Evidence<'e> {
     pub wal_comparison: Option<&'e Against>,
     /// The databases that a leader sent.
     pub received_dbs: &'e [ReceivedDb],
-    /// The data that no server reads.
+    /// The files in the data dir that hold data, but that no server reads.
     pub unused_files: &'e [Stray],
 }

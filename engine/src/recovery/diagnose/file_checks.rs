@@ -45,7 +45,7 @@ pub(crate) fn check_files(
         // The db of a member never has a checksum, and the check `trailer` says so.
         remove_missing_checksum_finding(&mut checks);
     }
-    let is_db_file_damaged_or_bypassed = !checks.is_usable() || is_built_from_wal_alone(opened);
+    let lacks_usable_db = !checks.is_usable() || is_built_from_wal_alone(opened);
 
     let RaftFindings { wal, raft_snapshots, mut db_wal_mismatches } = RaftFindings::collect(opened);
     if let Some(detail) = describe_wal(opened, &wal) {
@@ -53,12 +53,8 @@ pub(crate) fn check_files(
         add_raft_snapshot_check(opened, raft_snapshots, &mut checks);
     }
 
-    if is_db_file_damaged_or_bypassed {
-        report_mismatches_without_blaming_wal(
-            opened,
-            std::mem::take(&mut db_wal_mismatches),
-            &mut checks,
-        );
+    if lacks_usable_db {
+        report_consequent_mismatches(opened, std::mem::take(&mut db_wal_mismatches), &mut checks);
     }
 
     let record_comparison =
@@ -71,22 +67,24 @@ fn remove_missing_checksum_finding(checks: &mut Verification) {
     checks.findings.retain(|finding| finding.code != Code::NoTrailer);
 }
 
-/// These mismatches only follow from the lack of a usable db, so they fail no further check.
-fn report_mismatches_without_blaming_wal(
+/// Adds the mismatches between the db and the WAL without failing a check, because they only follow
+/// from the lack of a usable db.
+fn report_consequent_mismatches(
     opened: &Opened,
     mut db_wal_mismatches: Vec<Finding>,
     checks: &mut Verification,
 ) {
     if unopenable_db_beside_wal(opened).is_some() {
-        db_wal_mismatches.iter_mut().for_each(mark_as_symptom_of_db_damage);
+        db_wal_mismatches.iter_mut().for_each(mark_as_consequence);
     }
     checks.add_findings_outside_checks(db_wal_mismatches);
 }
 
-fn mark_as_symptom_of_db_damage(finding: &mut Finding) {
+fn mark_as_consequence(finding: &mut Finding) {
     finding.follows = Some(Place::File);
 }
 
+/// Adds the check `wal`. A WAL that looks intact still gets a warning if the db is ahead of it.
 fn add_wal_check(
     detail: String,
     wal_findings: Vec<Finding>,
@@ -105,6 +103,8 @@ fn add_wal_check(
     }
 }
 
+/// Adds the check [`AGAINST_WAL`]. `continuity_problems` are the findings that the WAL does not
+/// continue the db; they take precedence over the comparison of the records.
 fn add_db_against_wal_check(
     opened: &Opened,
     record_comparison: Option<Against>,
@@ -131,6 +131,8 @@ fn add_db_against_wal_check(
     }
 }
 
+/// Adds `comparison` as the check [`AGAINST_WAL`], which counts as skipped if no record was
+/// compared and nothing was found.
 fn add_record_comparison_check(opened: &Opened, comparison: Against, checks: &mut Verification) {
     let was_any_record_compared = opened.wal_comparison.get().is_some();
     if was_any_record_compared || !comparison.findings.is_empty() {
@@ -142,7 +144,8 @@ fn add_record_comparison_check(opened: &Opened, comparison: Against, checks: &mu
     }
 }
 
-/// Turns the verification of the built data into that of the db or snapshot file.
+/// Turns `checks`, which verified the data after the WAL or the deltas were applied, into the
+/// verification of the db or snapshot file on disk.
 fn check_db_file(
     opened: &Opened,
     mut checks: Verification,
@@ -174,11 +177,7 @@ fn check_db_file(
 
     let are_pages_intact = checks.checks.iter().any(|check| check.name == "pages" && check.sound);
     if are_pages_intact {
-        set_page_check_without_duplicating_findings(
-            pages_detail(&file.meta),
-            opened.file_findings(),
-            &mut checks,
-        );
+        replace_page_check(pages_detail(&file.meta), opened.file_findings(), &mut checks);
     }
 
     // A second pass over the records would find the same, because applying entries leaves the
@@ -191,11 +190,8 @@ fn check_db_file(
     Ok(checks)
 }
 
-fn set_page_check_without_duplicating_findings(
-    detail: String,
-    page_findings: &[Finding],
-    checks: &mut Verification,
-) {
+/// Replaces the result of the check `pages`, without listing any of `page_findings` twice.
+fn replace_page_check(detail: String, page_findings: &[Finding], checks: &mut Verification) {
     checks.findings.retain(|finding| !page_findings.contains(finding));
     checks.replace_check_result("pages", detail, page_findings.to_vec());
 }
@@ -207,8 +203,8 @@ fn check_replaced_db(
     replacement_checks: Verification,
     progress: &dyn Progress,
 ) -> Result<Verification, AgainstError> {
-    let will_etcd_switch_to_leader_db = uses_db_from_leader(opened) && is_own_db_intact(opened);
-    if will_etcd_switch_to_leader_db {
+    let uses_leader_db_at_start = uses_db_from_leader(opened) && is_own_db_intact(opened);
+    if uses_leader_db_at_start {
         return Ok(replacement_checks);
     }
     let mut checks = verify_db_file(db_bytes, unusable_db_finding(opened), progress)?;
@@ -228,6 +224,8 @@ fn check_replaced_db(
     Ok(checks)
 }
 
+/// Verifies the bytes of a db file. If its damage has a known `root_cause`, adds that finding, and
+/// marks all other damage as a consequence of it.
 fn verify_db_file(
     db_bytes: &[u8],
     root_cause: Option<Finding>,
@@ -243,7 +241,7 @@ fn verify_db_file(
     if let Some(root_cause) = root_cause {
         for finding in &mut checks.findings {
             if finding.severity == Severity::Damage {
-                mark_as_symptom_of_db_damage(finding);
+                mark_as_consequence(finding);
             }
         }
         checks.add_findings_outside_checks([root_cause]);
@@ -263,7 +261,8 @@ pub(crate) fn unopenable_db_beside_wal(opened: &Opened) -> Option<Finding> {
     opened.database().is_err().then_some(finding)
 }
 
-/// The checks of a db file that cannot be opened.
+/// Returns the checks of a db file that cannot be opened: `pages` fails with `cause`, and the
+/// checks of the records are skipped.
 pub(crate) fn checks_of_unopenable_db(cause: Option<Finding>) -> Verification {
     let cause = cause.unwrap_or_else(|| Finding::unreadable("the db cannot be opened"));
     let detail = match cause.code {
@@ -288,6 +287,7 @@ struct RaftFindings {
 }
 
 impl RaftFindings {
+    /// Assigns each finding about the raft files of `opened` to the file that is to blame for it.
     fn collect(opened: &Opened) -> Self {
         let was_wal_applied = opened.wal_replay().is_some();
         let lacks_raft_snapshot = was_wal_applied && missing_raft_snapshot_index(opened).is_some();
@@ -361,6 +361,7 @@ pub(crate) fn describe_wal(opened: &Opened, findings: &[Finding]) -> Option<Stri
     Some(detail + &describe_replay(opened))
 }
 
+/// Describes how the WAL was applied, as a suffix for the text of [`describe_wal`].
 fn describe_replay(opened: &Opened) -> String {
     let Some(replay) = opened.wal_replay() else {
         return ". The WAL was not applied to the db".to_owned();
@@ -380,6 +381,7 @@ fn describe_replay(opened: &Opened) -> String {
     detail
 }
 
+/// Lists the gaps in the WAL's indexes, as a suffix such as ` except 5 to 9`.
 fn describe_skipped_indexes(opened: &Opened) -> String {
     let skipped = opened.skipped_indexes();
     let ranges = skipped.iter().map(|range| format!("{} to {}", range.start(), range.end()));
@@ -390,6 +392,8 @@ fn describe_skipped_indexes(opened: &Opened) -> String {
     }
 }
 
+/// Adds the check `snap` for the `.snap` files of a data dir. Any other input only gets the
+/// `findings`.
 fn add_raft_snapshot_check(opened: &Opened, findings: Vec<Finding>, checks: &mut Verification) {
     let is_data_dir = opened.located().member.is_some();
     let files = match opened.raft_files() {
@@ -418,6 +422,7 @@ fn add_raft_snapshot_check(opened: &Opened, findings: Vec<Finding>, checks: &mut
     }
 }
 
+/// Returns the detail of the check [`AGAINST_WAL`] after the records were compared.
 fn describe_comparison(opened: &Opened, record_comparison: &Against) -> &'static str {
     if record_comparison.findings.iter().any(|finding| finding.code == Code::StrayData) {
         "part of the WAL was moved away, and those entries are missing from the data"

@@ -14,10 +14,12 @@ use crate::{
     keyspace::schema::Store,
 };
 
-/// A cluster that has been in use for longer is no surprise.
+/// A cluster that has been in use for longer than this is not reported as new.
 const MAX_NEW_CLUSTER_AGE_SECONDS: u64 = 24 * 3600;
 
+/// The raft term in which the initial members are added.
 const BOOTSTRAP_TERM: u64 = 1;
+
 /// `kubeadm init` writes this key, and no API server does.
 const KUBEADM_CONFIG_KEY: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
 
@@ -27,11 +29,12 @@ pub(super) fn recent_bootstrap_finding(
     clock: &Clock,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
-    Ok(unexpected_kubernetes_bootstrap_warning(opened, clock, progress)?
+    Ok(kubernetes_bootstrap_warning(opened, clock, progress)?
         .or_else(|| bootstrap_note(opened, clock)))
 }
 
-/// Without Kubernetes, nothing tells a wiped cluster from a new one, so this is no warning.
+/// Returns a note if the whole WAL fits in one segment, and all starts of the server lie within a
+/// day. Without Kubernetes, nothing tells a wiped cluster from a new one, so this is no warning.
 fn bootstrap_note(opened: &Opened, clock: &Clock) -> Option<Finding> {
     let wal = opened.wal()?;
     let is_whole_history_in_one_segment = wal.can_rebuild_db() && wal.segments == 1;
@@ -46,18 +49,17 @@ fn bootstrap_note(opened: &Opened, clock: &Clock) -> Option<Finding> {
         return None;
     }
 
-    let time_in_whole_seconds = first_start.whole();
     let message = format!(
         "this cluster was bootstrapped at {}. If you expected older data, look for its earlier \
          volume or a backup",
-        time_in_whole_seconds
+        first_start.whole()
     );
     Some(Finding::note(Code::NewlyFounded, Place::File, message))
 }
 
 /// Warns if the member belongs to a young Kubernetes cluster, and nothing shows that somebody
 /// bootstrapped that on purpose.
-fn unexpected_kubernetes_bootstrap_warning(
+fn kubernetes_bootstrap_warning(
     opened: &Opened,
     clock: &Clock,
     progress: &dyn Progress,
@@ -89,7 +91,7 @@ fn unexpected_kubernetes_bootstrap_warning(
     Ok(Some(Finding::warning(Code::NewlyFounded, Place::File, message)))
 }
 
-/// The initial members are added in term 1.
+/// Whether the WAL has a membership change after the bootstrap.
 fn has_admin_changed_members(raft_files: &RaftFiles) -> bool {
     let mut entries = raft_files.as_log().entries.iter().map(|logged| &logged.entry);
     entries.any(|entry| {

@@ -11,35 +11,38 @@ use crate::base::collections::set_of;
 /// Maximum number of guesses before a difference that are changed one by one.
 const MAX_SUSPECTS: usize = 16;
 
-/// When a replay lets a request with an ambiguous outcome succeed.
+/// The rule by which a replay decides that a request with an ambiguous outcome succeeded. The
+/// variants refer to the [`SignsOfSuccess`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum AssumeRequestSucceeded {
     #[default]
-    IfDbHasItsRecordOrSimulationSucceeds,
+    IfEitherSign,
     IfSimulationSucceeds,
     IfDbHasItsRecord,
     Always,
 }
 
+/// The evidence that the server accepted an ambiguous request.
 #[derive(Clone, Copy)]
 pub(super) struct SignsOfSuccess {
-    /// A later request may still have written that record.
+    /// Whether the db's next record matches the request. A later request may still have written it.
     pub matches_db_record: bool,
+    /// Whether the request succeeds by the replay's model of the server.
     pub succeeds_in_simulation: bool,
 }
 
-/// The outcomes for one replay.
+/// The outcomes that one replay assumes for the ambiguous requests: a rule, and its exceptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RequestOutcomeGuesses {
     rule: AssumeRequestSucceeded,
     /// The entries that get the opposite outcome.
-    indexes_with_opposite_guess: BTreeSet<u64>,
+    flipped_indexes: BTreeSet<u64>,
 }
 
 impl RequestOutcomeGuesses {
     pub fn assumes_request_succeeded(&self, index: u64, signs: SignsOfSuccess) -> bool {
         let succeeded_by_rule = match self.rule {
-            AssumeRequestSucceeded::IfDbHasItsRecordOrSimulationSucceeds => {
+            AssumeRequestSucceeded::IfEitherSign => {
                 signs.matches_db_record || signs.succeeds_in_simulation
             }
             AssumeRequestSucceeded::IfSimulationSucceeds => signs.succeeds_in_simulation,
@@ -47,21 +50,16 @@ impl RequestOutcomeGuesses {
             AssumeRequestSucceeded::Always => true,
         };
 
-        if self.indexes_with_opposite_guess.contains(&index) {
-            !succeeded_by_rule
-        } else {
-            succeeded_by_rule
-        }
+        if self.flipped_indexes.contains(&index) { !succeeded_by_rule } else { succeeded_by_rule }
     }
 
-    fn with_opposite_guess_for(&self, indexes: &BTreeSet<u64>) -> Self {
-        Self {
-            rule: self.rule,
-            indexes_with_opposite_guess: &self.indexes_with_opposite_guess ^ indexes,
-        }
+    /// Returns a copy in which the outcome of each entry in `indexes` is reversed.
+    fn with_flipped(&self, indexes: &BTreeSet<u64>) -> Self {
+        Self { rule: self.rule, flipped_indexes: &self.flipped_indexes ^ indexes }
     }
 }
 
+/// An entry whose outcome a replay had to guess.
 pub(super) struct GuessedEntry {
     pub index: u64,
     pub revision_before: i64,
@@ -74,7 +72,8 @@ pub(super) struct SimilarityToDb {
     pub difference_count: Reverse<usize>,
 }
 
-/// The search begins with the default [`RequestOutcomeGuesses`].
+/// The search for guesses with which a replay reproduces the db. It begins with the default
+/// [`RequestOutcomeGuesses`].
 #[derive(Default)]
 pub(super) struct RequestOutcomeSearch {
     tried: BTreeSet<RequestOutcomeGuesses>,
@@ -85,7 +84,12 @@ pub(super) struct RequestOutcomeSearch {
 }
 
 impl RequestOutcomeSearch {
-    pub fn next_guesses_after_failed_replay(
+    /// Records that the replay with the guesses `failed` did not reproduce the db, and returns the
+    /// guesses to try next. Returns `None` if none are left, or if no guess precedes the
+    /// difference.
+    ///
+    /// Variations of `failed` are only queued if that replay came at least as close as any before.
+    pub fn next_guesses(
         &mut self,
         failed: RequestOutcomeGuesses,
         guessed_entries: &[GuessedEntry],
@@ -107,32 +111,29 @@ impl RequestOutcomeSearch {
             .is_none_or(|best| similarity > best || (similarity == best && has_new_suspect));
         if is_promising {
             self.best_similarity = Some(similarity);
-            for indexes in
-                entry_sets_whose_assumed_success_to_flip(&possibly_misguessed).iter().rev()
-            {
-                self.guesses_to_try.push(failed.with_opposite_guess_for(indexes));
+            for indexes in index_sets_to_flip(&possibly_misguessed).iter().rev() {
+                self.guesses_to_try.push(failed.with_flipped(indexes));
             }
             self.suspected_indexes.extend(possibly_misguessed);
         }
 
-        let can_wrong_guess_explain_difference = !self.suspected_indexes.is_empty();
-        if !can_wrong_guess_explain_difference {
+        if self.suspected_indexes.is_empty() {
             return None;
         }
         self.tried.insert(failed);
         self.next_untried_guesses()
     }
 
+    /// Returns the next untried guesses: first each other rule without exceptions, and then the
+    /// variation that was queued last.
     fn next_untried_guesses(&mut self) -> Option<RequestOutcomeGuesses> {
         let rules = [
             AssumeRequestSucceeded::IfSimulationSucceeds,
             AssumeRequestSucceeded::IfDbHasItsRecord,
             AssumeRequestSucceeded::Always,
         ];
-        let rules_without_exceptions = rules.map(|rule| RequestOutcomeGuesses {
-            rule,
-            indexes_with_opposite_guess: BTreeSet::new(),
-        });
+        let rules_without_exceptions =
+            rules.map(|rule| RequestOutcomeGuesses { rule, flipped_indexes: BTreeSet::new() });
         let pending = std::iter::from_fn(|| self.guesses_to_try.pop());
 
         rules_without_exceptions
@@ -142,28 +143,26 @@ impl RequestOutcomeSearch {
     }
 }
 
-/// Returns sets of raft indexes, the most likely first.
+/// Returns the sets of raft indexes whose outcomes to reverse together, the most likely first.
+/// `suspects` must be ordered from the newest to the oldest.
 ///
 /// A crash changes the outcome of consecutive requests. Two outcomes are swapped if a record was
 /// attributed to the wrong request.
-fn entry_sets_whose_assumed_success_to_flip(
-    suspect_indexes_newest_first: &[u64],
-) -> Vec<BTreeSet<u64>> {
-    let consecutive_suspects = |first: usize, last: usize| {
-        set_of(suspect_indexes_newest_first[first..=last].iter().copied())
-    };
+fn index_sets_to_flip(suspects: &[u64]) -> Vec<BTreeSet<u64>> {
+    let consecutive_suspects =
+        |first: usize, last: usize| set_of(suspects[first..=last].iter().copied());
 
     let mut likeliest_first = Vec::new();
-    for (position, &index) in suspect_indexes_newest_first.iter().enumerate() {
+    for (position, &index) in suspects.iter().enumerate() {
         likeliest_first.push(consecutive_suspects(0, position));
         likeliest_first.push(set_of([index]));
     }
 
-    for (last, &older_index) in suspect_indexes_newest_first.iter().enumerate() {
-        for (first, &newer_index) in suspect_indexes_newest_first[..last].iter().enumerate() {
-            let pair_with_swapped_outcomes = set_of([newer_index, older_index]);
+    for (last, &older_index) in suspects.iter().enumerate() {
+        for (first, &newer_index) in suspects[..last].iter().enumerate() {
+            let swapped_pair = set_of([newer_index, older_index]);
             likeliest_first.push(consecutive_suspects(first, last));
-            likeliest_first.push(pair_with_swapped_outcomes);
+            likeliest_first.push(swapped_pair);
         }
     }
     likeliest_first

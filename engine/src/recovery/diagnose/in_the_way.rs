@@ -8,10 +8,11 @@ use crate::{
     input::replay::{Base, Line},
 };
 
-/// Not every suffix counts: copies from several nodes have names such as `member-2`.
+/// The words that mark a renamed `member` dir. Not every suffix counts, because copies from several
+/// nodes have names such as `member-2`.
 const BACKUP_NAME_PARTS: [&str; 6] = ["bak", "back", "bkp", "old", "orig", "save"];
 
-/// The files to move away before a server starts on this dir, or `None` if no server can.
+/// Returns the files to move away before a server starts on this dir, or `None` if no server can.
 ///
 /// `should_etcd_rebuild_db` means that the WAL gives better data than the db. If there is no db, a
 /// server creates a new one and applies its WAL from the raft snapshot on. Up to 3.6 that snapshot
@@ -23,17 +24,13 @@ pub fn files_to_move_if_start_is_possible(
     let files = opened.member_files()?;
     let replay = opened.wal_replay()?;
 
-    // Only later releases start on such a WAL, and it is unknown which one will.
-    let is_record_too_large_for_etcd_3_4 = opened.wal().is_some_and(|wal| wal.oversized.is_some());
+    // Only releases after 3.4 start on such a WAL, and it is unknown which one will.
+    let has_oversized_record = opened.wal().is_some_and(|wal| wal.oversized.is_some());
     let lacks_raft_snapshot = replay.without_snapfile.is_some();
     // Tested: etcd 3.5.35, 3.6.16 and 3.7.3 use a db that a leader sent only in place of one that
     // they can open.
-    let fails_on_own_db_before_using_leader_db =
-        uses_db_from_leader(opened) && !is_own_db_intact(opened);
-    if is_record_too_large_for_etcd_3_4
-        || lacks_raft_snapshot
-        || fails_on_own_db_before_using_leader_db
-    {
+    let fails_on_own_db = uses_db_from_leader(opened) && !is_own_db_intact(opened);
+    if has_oversized_record || lacks_raft_snapshot || fails_on_own_db {
         return None;
     }
 
@@ -54,9 +51,9 @@ pub fn files_to_move_if_start_is_possible(
         let wal = opened.raft_files()?.as_log();
         let wal_has_later_snapshot =
             wal.valid_snapshots().any(|snapshot| snapshot.index() > db_index);
-        let does_snapshot_in_wal_block_start =
+        let snapshot_blocks_start =
             is_db_behind_snapshot || (must_rebuild_db && wal_has_later_snapshot);
-        if does_snapshot_in_wal_block_start {
+        if snapshot_blocks_start {
             return None;
         }
     } else if is_db_behind_snapshot || must_rebuild_db {

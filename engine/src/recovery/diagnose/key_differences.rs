@@ -15,11 +15,13 @@ use crate::{
 pub(super) const MAX_LISTED_RECORDS: usize = 20;
 
 pub(super) struct KeySpaceDifference {
-    /// `None` if it is compacted.
+    /// The first revision that differs, or `None` if it is compacted.
     pub first_revision: Option<i64>,
     pub finding: Finding,
 }
 
+/// Compares the bucket `key` of a db with that of the db rebuilt from its WAL. Reports only one
+/// difference: in the keys, or else in the current revision, or else in a compacted record.
 pub(super) fn find_key_space_difference(
     from_db: &Store<'_>,
     from_wal: &Store<'_>,
@@ -38,7 +40,7 @@ pub(super) fn find_key_space_difference(
         return Ok(Some(KeySpaceDifference { first_revision: difference.first_revision, finding }));
     }
 
-    let misplaced_record = find_record_under_wrong_compacted_revision(&db_keys, &wal_keys)?
+    let misplaced_record = find_misplaced_record(&db_keys, &wal_keys)?
         .map(|finding| KeySpaceDifference { first_revision: None, finding });
     Ok(compare_current_revisions(db_revision, wal_revision).or(misplaced_record))
 }
@@ -47,6 +49,8 @@ fn compact_revision_or_zero(keys: &KeySpace<'_>) -> i64 {
     keys.compact_revision().max(0)
 }
 
+/// Turns `difference` into a finding. If both sides have the same revisions, records have changed
+/// in the db (`ValueChanged`). Otherwise the files do not show which side is right (`LogDiffers`).
 fn describe_difference(
     db_keys: &KeySpace<'_>,
     wal_keys: &KeySpace<'_>,
@@ -58,10 +62,9 @@ fn describe_difference(
     let wal_compaction = compact_revision_or_zero(wal_keys);
 
     // An interrupted compaction may still have left other records.
-    let are_compacted_revisions_comparable = db_compaction == wal_compaction;
-    if are_compacted_revisions_comparable
-        && let Some(changed) =
-            changed_values_if_revisions_match(db_keys, wal_keys, 0..=last_revision)?
+    let have_same_compaction = db_compaction == wal_compaction;
+    if have_same_compaction
+        && let Some(changed) = find_changed_values(db_keys, wal_keys, 0..=last_revision)?
         && changed.count > 0
     {
         return Ok(changed.into_finding());
@@ -69,17 +72,16 @@ fn describe_difference(
 
     let higher_compact_revision = db_compaction.max(wal_compaction);
     let uncompacted_revisions = higher_compact_revision.saturating_add(1)..=last_revision;
-    let changed_since_compaction =
-        changed_values_if_revisions_match(db_keys, wal_keys, uncompacted_revisions)?;
+    let changed_since_compaction = find_changed_values(db_keys, wal_keys, uncompacted_revisions)?;
     let keys =
         inspect_differing_keys(db_keys, wal_keys, difference, higher_compact_revision, progress)?;
 
     if let Some(changed_records) = changed_since_compaction
-        && keys.metadata_matches_up_to_compaction
+        && keys.old_metadata_matches
     {
         let differing_key_count = difference.count;
-        let do_records_omit_some_keys = changed_records.count < differing_key_count;
-        let most_complete_list = if do_records_omit_some_keys {
+        let omits_keys = changed_records.count < differing_key_count;
+        let most_complete_list = if omits_keys {
             ChangedValues { count: differing_key_count, first_records: keys.descriptions }
         } else {
             changed_records
@@ -99,10 +101,13 @@ fn describe_difference(
 
 struct InspectedKeys {
     descriptions: Vec<String>,
-    /// The comparison of the records since the last compaction covers the other keys.
-    metadata_matches_up_to_compaction: bool,
+    /// Whether the keys that were last modified up to the compaction differ only in their values.
+    /// The comparison of the records since the compaction covers the other keys.
+    old_metadata_matches: bool,
 }
 
+/// Looks up the keys that `difference` lists on both sides, and describes each with its last
+/// revision.
 fn inspect_differing_keys(
     db_keys: &KeySpace<'_>,
     wal_keys: &KeySpace<'_>,
@@ -115,7 +120,7 @@ fn inspect_differing_keys(
     let wal_view = View::at(wal_keys, compared_revision, progress)?;
 
     let mut descriptions = Vec::new();
-    let mut metadata_matches_up_to_compaction = true;
+    let mut old_metadata_matches = true;
     for key in &difference.keys {
         let records = [db_view.get(key)?, wal_view.get(key)?];
         let mod_revisions = records.iter().flatten().map(|record| record.kv.mod_revision);
@@ -123,7 +128,7 @@ fn inspect_differing_keys(
         descriptions.push(describe_record(key, last_modified));
 
         if last_modified <= higher_compact_revision {
-            metadata_matches_up_to_compaction &= match records {
+            old_metadata_matches &= match records {
                 [Some(from_db), Some(from_wal)] => {
                     are_equal_except_value(&from_db.kv, &from_wal.kv)
                 }
@@ -131,11 +136,12 @@ fn inspect_differing_keys(
             };
         }
     }
-    Ok(InspectedKeys { descriptions, metadata_matches_up_to_compaction })
+    Ok(InspectedKeys { descriptions, old_metadata_matches })
 }
 
+/// Finds a put from before the compaction that the db stores under another revision than the WAL.
 /// Such a record changes no key, but it can change HashKV. [`compare()`] covers later revisions.
-fn find_record_under_wrong_compacted_revision(
+fn find_misplaced_record(
     db_keys: &KeySpace<'_>,
     wal_keys: &KeySpace<'_>,
 ) -> Result<Option<Finding>, mvcc::Error> {
@@ -158,9 +164,8 @@ fn find_record_under_wrong_compacted_revision(
         // The value of a put has its revision. All deletions of a key have the same value.
         let is_put = kv.version > 0;
         let revision_order = from_db.key.cmp(from_wal.key);
-        let is_same_put_under_other_revision =
-            revision_order.is_ne() && from_db.value == from_wal.value && is_put;
-        if is_same_put_under_other_revision {
+        let is_misplaced = revision_order.is_ne() && from_db.value == from_wal.value && is_put;
+        if is_misplaced {
             let changed = ChangedValues {
                 count: 1,
                 first_records: vec![describe_record(kv.key, key.revision.main)],
@@ -180,6 +185,7 @@ fn find_record_under_wrong_compacted_revision(
     Ok(None)
 }
 
+/// Reports the revisions at the end that only the db or only the WAL has.
 fn compare_current_revisions(db_revision: i64, wal_revision: i64) -> Option<KeySpaceDifference> {
     let first = db_revision.min(wal_revision).saturating_add(1);
     let last = db_revision.max(wal_revision);
@@ -234,9 +240,9 @@ pub(super) fn describe_record(key: &[u8], revision: i64) -> String {
     format!("{} at revision {revision}", key.escape_ascii())
 }
 
-/// Returns `None` if the two do not have the same revisions. Then the server did not do what the
-/// replay did.
-fn changed_values_if_revisions_match(
+/// Finds the records in `revisions` whose contents differ. Returns `None` if the two sides do not
+/// have the same revision keys, which means that the server did not do what the replay did.
+fn find_changed_values(
     db_keys: &KeySpace<'_>,
     wal_keys: &KeySpace<'_>,
     revisions: RangeInclusive<i64>,

@@ -13,12 +13,14 @@ use crate::{
     input::replay::Base,
 };
 
+/// Reports a running server, a lock on the db, unused files with data that the member lacks, and
+/// the dbs that a leader has sent.
 pub(super) fn check_locks_and_unused_data(
     evidence: &Evidence<'_>,
     diagnosis: &mut DiagnosisBuilder,
 ) {
     if evidence.running == Some(true) {
-        diagnosis.warn_without_changing_verdict(Code::Running, RUNNING);
+        diagnosis.warn_keeping_verdict(Code::Running, RUNNING);
     }
 
     let Some(files) = evidence.opened.member_files() else { return };
@@ -30,15 +32,16 @@ pub(super) fn check_locks_and_unused_data(
         diagnosis.add_warning(Verdict::Recoverable, Code::DbLocked, message);
     }
 
-    for finding in findings_about_data_only_in_unused_files(evidence.opened, evidence.unused_files)
-    {
+    for finding in unused_data_findings(evidence.opened, evidence.unused_files) {
         diagnosis.add(verdict_for_unused_data(&finding), finding);
     }
     for received_db in evidence.received_dbs {
-        diagnosis.add_without_changing_verdict(received_db_finding(evidence.opened, received_db));
+        diagnosis.add_keeping_verdict(received_db_finding(evidence.opened, received_db));
     }
 }
 
+/// Describes a db that a leader has sent, and whether etcd uses it. This is only a warning if the
+/// db is newer than the member's data and yet unused.
 fn received_db_finding(opened: &Opened, received: &ReceivedDb) -> Finding {
     let contents = match received.contents {
         Some((revision, key_count)) => {
@@ -70,15 +73,16 @@ fn received_db_finding(opened: &Opened, received: &ReceivedDb) -> Finding {
     Finding::new(severity, Code::ReceivedDb, Place::File, message)
 }
 
-pub(super) fn findings_about_data_only_in_unused_files(
+/// Returns a finding for each of the `unused_files` that has data which the member lacks.
+pub(super) fn unused_data_findings(
     opened: &Opened,
     unused_files: &[Stray],
 ) -> impl Iterator<Item = Finding> {
-    let files = unused_files.iter().filter(|file| has_data_that_member_lacks(file));
+    let files = unused_files.iter().filter(|file| has_needed_data(file));
     files.map(move |file| unused_data_finding(opened, file))
 }
 
-pub(super) fn has_data_that_member_lacks(unused_file: &Stray) -> bool {
+pub(super) fn has_needed_data(unused_file: &Stray) -> bool {
     unused_file.is_needed
 }
 
@@ -90,7 +94,8 @@ fn verdict_for_unused_data(finding: &Finding) -> Verdict {
     }
 }
 
-/// The finding about data that no server reads, and that the member lacks.
+/// Reports a file that no server reads, and whose data the member lacks. This is damage if the file
+/// has WAL entries and the member may be the only voter.
 pub(super) fn unused_data_finding(opened: &Opened, unused_file: &Stray) -> Finding {
     let contents = describe_contents(unused_file);
     let message = format!(
@@ -131,8 +136,11 @@ fn describe_contents(unused_file: &Stray) -> String {
     }
 }
 
-/// Skips the dbs from a leader and the files with data that the member lacks. Without a ledger,
-/// nothing shows that any of the other files can be removed.
+/// Describes the files in the data dir that etcd does not read. Skips the dbs from a leader and the
+/// files with data that the member lacks, which have their own findings.
+///
+/// No finding says that a file can be removed. Only the ledger, which checks each file against the
+/// recovered data, can show that.
 pub(super) fn describe_leftover_files(
     opened: &Opened,
     unused_data_files: &[Stray],
@@ -144,10 +152,7 @@ pub(super) fn describe_leftover_files(
             .extend(files.received.iter().map(|(_, db_from_leader)| db_from_leader));
     }
     paths_reported_elsewhere.extend(
-        unused_data_files
-            .iter()
-            .filter(|file| has_data_that_member_lacks(file))
-            .map(|file| &file.path),
+        unused_data_files.iter().filter(|file| has_needed_data(file)).map(|file| &file.path),
     );
 
     let mut findings = Vec::new();
@@ -159,6 +164,8 @@ pub(super) fn describe_leftover_files(
     Ok(findings)
 }
 
+/// Describes one file that etcd does not read. Returns `None` if it holds no data and is outside
+/// the member and WAL dirs.
 fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
     let path = &entry.path;
     if let Some(error) = entry.read_error()
@@ -182,8 +189,8 @@ fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
     Some(Finding::note(code, Place::File, description + advice))
 }
 
-/// The warnings about unused data for the jobs that have no ledger. The module `logical_damage`
-/// has the findings that are damage.
+/// Returns the warnings about unused files, for the jobs that do not check them with a ledger. The
+/// module `logical_damage` has the findings that are damage.
 pub(crate) fn unused_data_warnings(
     opened: &Opened,
     access: Access,
@@ -192,7 +199,7 @@ pub(crate) fn unused_data_warnings(
     let files_ignored_by_etcd = opened.strays(access)?;
 
     let mut findings = describe_leftover_files(opened, &files_ignored_by_etcd, progress)?;
-    findings.extend(findings_about_data_only_in_unused_files(opened, &files_ignored_by_etcd));
+    findings.extend(unused_data_findings(opened, &files_ignored_by_etcd));
     findings.retain(|finding| finding.severity == Severity::Warning);
     Ok(findings)
 }
@@ -208,7 +215,7 @@ pub(super) struct LeftoverFile {
     pub description: String,
 }
 
-/// Says who left the file at `path`, by its name.
+/// Infers from its name what has left the file at `path` behind.
 pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> LeftoverFile {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_temporary_wal_dir = |dir: &Path| dir.ends_with("wal.tmp");

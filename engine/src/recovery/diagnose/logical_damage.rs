@@ -1,5 +1,5 @@
-//! The damage that a check of the pages cannot see, and that a snapshot of the state would hide for
-//! good.
+//! Finds the damage that a check of the pages cannot see, and that a snapshot of the state would
+//! hide for good.
 
 use super::{Against, AgainstError, against_log, leftovers};
 use crate::{
@@ -23,9 +23,9 @@ pub(crate) fn find_logical_damage(
     }
 
     let unused_files = opened.strays(options.access)?;
-    for finding in leftovers::findings_about_data_only_in_unused_files(opened, &unused_files) {
-        let reports_entries_moved_out_of_wal = finding.severity == Severity::Damage;
-        if reports_entries_moved_out_of_wal {
+    for finding in leftovers::unused_data_findings(opened, &unused_files) {
+        let has_lost_entries = finding.severity == Severity::Damage;
+        if has_lost_entries {
             let wal_comparison =
                 wal_comparison.get_or_insert_with(|| Against::partial_comparison(Vec::new()));
             wal_comparison.findings.push(finding);

@@ -16,13 +16,13 @@ use crate::{
     input::member::Opened,
 };
 
-/// The file that a server prepared as its next segment, if it did not get its space.
+/// Returns the file that etcd prepared as its next WAL segment, if it did not get its full size.
+/// Returns `None` if either of etcd's two spare files did.
 pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
     let wal_dir = &opened.member_files()?.wal_dir;
 
     let mut first_undersized = None;
-    let preallocated_segment_names = ["0.tmp", "1.tmp"];
-    for name in preallocated_segment_names {
+    for name in ["0.tmp", "1.tmp"] {
         let path = wal_dir.join(name);
         let Some(size) = opened.size_of(&path) else { continue };
         let has_preallocation_succeeded = size >= SEGMENT_BYTES;
@@ -34,7 +34,7 @@ pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
     first_undersized
 }
 
-pub(super) fn check_disk_space_and_permissions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
+pub(super) fn check_machine(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     let Some(files) = opened.member_files() else { return };
 
     if let Some(message) = describe_full_disk(files) {
@@ -42,7 +42,7 @@ pub(super) fn check_disk_space_and_permissions(opened: &Opened, diagnosis: &mut 
     }
 
     if let Some(missing) = missing_permission(opened) {
-        let cause = missing.describe_as_denied_to_dir_owner();
+        let cause = missing.describe_for_dir_owner();
         let message = format!(
             "{cause}, so etcd will not start as this user. To fix this, run: {}",
             missing.command
@@ -53,6 +53,7 @@ pub(super) fn check_disk_space_and_permissions(opened: &Opened, diagnosis: &mut 
     }
 }
 
+/// Returns a message if the filesystem of the WAL or of the db has no room for a WAL segment.
 fn describe_full_disk(files: &MemberFiles) -> Option<String> {
     for dir in [&files.wal_dir, &files.member.join("snap")] {
         let Ok(handle) = File::open(dir) else { continue };
@@ -79,6 +80,8 @@ pub(super) fn missing_permission(opened: &Opened) -> Option<MissingPermission> {
     )
 }
 
+/// Returns a message with a `chown` command if the db or a WAL segment has another owner than the
+/// member dir.
 fn describe_mixed_owners(files: &MemberFiles) -> Option<String> {
     let owner_of = |path: &Path| Some(path.metadata().ok()?.uid());
     let dir_owner = owner_of(&files.member)?;

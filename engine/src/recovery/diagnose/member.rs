@@ -21,7 +21,7 @@ use crate::{
     keyspace::snapshot::Verification,
 };
 
-/// Diagnoses a member.
+/// Gives a verdict on a member's files, with the findings that it is based on.
 ///
 /// # Errors
 /// If a page of a db that the verification found sound is damaged.
@@ -38,7 +38,8 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
     Ok(diagnosis)
 }
 
-/// Like [`diagnose`], for a caller that leaves the unused files to the ledger.
+/// Like [`diagnose`], but does not list the leftover files. The comparison of several inputs
+/// describes them later, when it is known whether the recovered data has their writes.
 pub(super) fn diagnose_without_listing_leftover_files(
     evidence: &Evidence<'_>,
 ) -> Result<Diagnosis, bolt::Error> {
@@ -53,7 +54,7 @@ pub(super) fn diagnose_without_listing_leftover_files(
         add_wal_comparison(wal_comparison, &mut diagnosis);
     }
     leftovers::check_locks_and_unused_data(evidence, &mut diagnosis);
-    machine::check_disk_space_and_permissions(evidence.opened, &mut diagnosis);
+    machine::check_machine(evidence.opened, &mut diagnosis);
 
     if let Some(store) = evidence.store
         && !diagnosis.is_salvage_only_or_empty()
@@ -62,11 +63,12 @@ pub(super) fn diagnose_without_listing_leftover_files(
         membership::check_member_roles_and_urls(evidence.opened, store, &mut diagnosis)?;
     }
 
-    fall_back_to_db_received_from_leader(evidence, &mut diagnosis);
+    fall_back_to_received_db(evidence, &mut diagnosis);
     Ok(diagnosis.finish())
 }
 
-/// Findings about a member's WAL, and those about its db file that the replayed data hides.
+/// Returns the findings about a member's WAL, and those about its db file that the replayed data
+/// hides.
 pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     let mut findings = raft_file_findings(opened);
     match opened.db_on_disk() {
@@ -80,6 +82,8 @@ pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     findings
 }
 
+/// Adds the differences between the db and its WAL, and takes over the comparison's ways to read
+/// the member, if it has any.
 fn add_wal_comparison(comparison: &Against, diagnosis: &mut DiagnosisBuilder) {
     for finding in &comparison.findings {
         let verdict = match finding.severity {
@@ -94,8 +98,9 @@ fn add_wal_comparison(comparison: &Against, diagnosis: &mut DiagnosisBuilder) {
     }
 }
 
-/// A server leaves such files if it cannot join its cluster, or if it is killed while the leader
-/// sends it the first snapshot.
+/// Whether the db and the WAL are empty, and nothing shows that the member ever had data. A server
+/// leaves such files if it cannot join its cluster, or if it is killed while the leader sends it
+/// the first snapshot.
 fn has_never_stored_data(evidence: &Evidence<'_>) -> bool {
     let opened = evidence.opened;
     let has_intact_empty_wal = opened.wal().is_some_and(|wal| {
@@ -112,22 +117,22 @@ fn has_never_stored_data(evidence: &Evidence<'_>) -> bool {
     // A server writes the raft snapshot first, then the WAL.
     let readable_leader_dbs = evidence.received_dbs.iter().filter(|db| db.contents.is_some());
     let last_received_index = readable_leader_dbs.map(|db| db.index).max().unwrap_or_default();
-    let can_interrupted_transfer_explain_snapshots =
-        newest_raft_snapshot_index(opened) <= last_received_index;
-    let has_signs_of_earlier_data = !can_interrupted_transfer_explain_snapshots
-        || evidence.unused_files.iter().any(leftovers::has_data_that_member_lacks);
+    let are_snapshots_from_transfer = newest_raft_snapshot_index(opened) <= last_received_index;
+    let has_signs_of_earlier_data = !are_snapshots_from_transfer
+        || evidence.unused_files.iter().any(leftovers::has_needed_data);
 
     has_intact_empty_wal && is_db_empty && !has_signs_of_earlier_data
 }
 
-/// Returns 0 if there is none.
+/// Returns the highest index in the names of the `.snap` files, or 0 if there is none.
 fn newest_raft_snapshot_index(opened: &Opened) -> u64 {
     let snapfiles = opened.member_files().map_or(&[][..], |files| &files.snapfiles);
     snapfiles.iter().map(|(name, _)| name.index).max().unwrap_or_default()
 }
 
+/// Whether `store` has no keys, leases or users.
 fn has_no_client_data(store: &Store<'_>) -> Result<bool, bolt::Error> {
-    // A server writes the members when it starts.
+    // The members do not count, because a server writes them when it starts.
     for name in [bucket::KEY, bucket::LEASE, bucket::AUTH_USERS] {
         if let Some(bucket) = store.bucket(name)?
             && bucket.items().next().transpose()?.is_some()
@@ -159,11 +164,12 @@ fn diagnose_empty_member(evidence: &Evidence<'_>) -> Diagnosis {
     }
 
     leftovers::check_locks_and_unused_data(evidence, &mut diagnosis);
-    fall_back_to_db_received_from_leader(evidence, &mut diagnosis);
+    fall_back_to_received_db(evidence, &mut diagnosis);
     diagnosis.finish()
 }
 
-fn fall_back_to_db_received_from_leader(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
+/// Offers the newest readable db from a leader as a way to read the member, if there is no other.
+fn fall_back_to_received_db(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
     let is_nothing_else_readable =
         diagnosis.recovery_methods.is_empty() && diagnosis.is_salvage_only_or_empty();
     let newest_readable = evidence.received_dbs.iter().rev().find(|db| db.contents.is_some());
@@ -173,6 +179,8 @@ fn fall_back_to_db_received_from_leader(evidence: &Evidence<'_>, diagnosis: &mut
     }
 }
 
+/// Adds the findings about the db. If the data came from the WAL or from a leader's db instead, the
+/// member's own file only gets one finding, which says why it is unusable.
 fn check_db(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
     let opened = evidence.opened;
     let is_db_replaced = opened.wal_replay().is_some_and(|replay| replay.base != Base::Db);
@@ -191,6 +199,8 @@ fn check_db(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
     }
 }
 
+/// Reports why there is no db to verify. Only a salvage is left, unless the db is missing or blank
+/// and the WAL has the writes since a restore.
 fn report_unopenable_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     diagnosis.recovery_methods.clear();
 
@@ -220,6 +230,8 @@ fn report_unopenable_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     }
 }
 
+/// Adds the findings of the verification. Damage that keeps etcd from serving the data leaves only
+/// a salvage.
 fn add_verification_findings(verification: &Verification, diagnosis: &mut DiagnosisBuilder) {
     for finding in &verification.findings {
         let verdict = match finding.severity {
@@ -236,16 +248,17 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
     if diagnosis.verdict == Verdict::SalvageOnly {
         diagnosis.recovery_methods.clear();
     }
-    if diagnosis.verdict == Verdict::SalvageOnly && has_pages_of_other_transactions(verification) {
+    if diagnosis.verdict == Verdict::SalvageOnly && looks_like_hot_copy(verification) {
         let message = "the files may have been copied while etcd was running. If so, take a \
             snapshot instead, or recopy them after etcd has stopped";
         diagnosis.add_warning(Verdict::SalvageOnly, Code::HotCopy, message);
     }
 }
 
-/// A plain copy of a db in use has well-formed pages that do not fit together. A page of zeros or
-/// of random bytes points to the disk instead.
-fn has_pages_of_other_transactions(verification: &Verification) -> bool {
+/// Whether the damage looks like that of a db that was copied while in use. Such a copy has
+/// well-formed pages that do not fit together. A page of zeros or of random bytes points to the
+/// disk instead.
+fn looks_like_hot_copy(verification: &Verification) -> bool {
     let has = |code: Code| verification.findings.iter().any(|finding| finding.code == code);
     let misplaced_page_codes = [
         Code::KeyOrder,
@@ -257,6 +270,7 @@ fn has_pages_of_other_transactions(verification: &Verification) -> bool {
     misplaced_page_codes.into_iter().any(has) || (has(Code::PageType) && !has(Code::PageId))
 }
 
+/// Adds the findings about the db file on disk that the verification has not reported already.
 fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     for finding in opened.file_findings().iter().map(with_advice_if_meta_header_is_damaged) {
         if diagnosis.findings.contains(&finding) {
@@ -265,7 +279,7 @@ fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         if is_damaged_meta_header(&finding) {
             diagnosis.add(Verdict::Recoverable, finding);
         } else {
-            diagnosis.add_without_changing_verdict(finding);
+            diagnosis.add_keeping_verdict(finding);
         }
     }
 }
@@ -274,6 +288,8 @@ fn is_damaged_meta_header(finding: &Finding) -> bool {
     finding.code == Code::MetaHeader && finding.severity == Severity::Damage
 }
 
+/// Copies `finding`. If it is about a damaged header of a meta page, adds which programs accept the
+/// file.
 pub(super) fn with_advice_if_meta_header_is_damaged(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if is_damaged_meta_header(&finding) {

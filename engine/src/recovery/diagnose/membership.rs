@@ -1,4 +1,4 @@
-//! Compares the members in the db with those that the raft log proves.
+//! Compares the members in the db with those that result from the raft log.
 
 use super::{Verdict, builder::DiagnosisBuilder};
 use crate::{
@@ -14,7 +14,8 @@ use crate::{
     recovery::voters::by_peer_url,
 };
 
-/// Members that are only in the db or only in the raft log are reported elsewhere.
+/// Reports the members whose role, name or URLs in the db differ from the raft log. The module
+/// `contents` reports the members that only one of the two has.
 pub(super) fn check_member_roles_and_urls(
     opened: &Opened,
     store: &Store<'_>,
@@ -24,9 +25,9 @@ pub(super) fn check_member_roles_and_urls(
     if opened.raft_files().is_none() {
         return Ok(());
     }
-    let wal_members = members_at_last_applied_entry(opened).unwrap_or_default();
+    let wal_members = members_from_wal(opened).unwrap_or_default();
 
-    let mut differences = MemberDifferencesBetweenDbAndWal::default();
+    let mut differences = MemberDifferences::default();
     for in_db in members::members(store)?.records {
         let in_wal = wal_members.iter().find(|member| member.id == in_db.id);
         differences.compare_member(&in_db, in_wal, replay.applied_conf());
@@ -36,7 +37,9 @@ pub(super) fn check_member_roles_and_urls(
     Ok(())
 }
 
-pub(super) fn members_at_last_applied_entry(opened: &Opened) -> Option<Vec<Member>> {
+/// Returns the members according to the WAL and the raft snapshots, or `None` if these files do not
+/// determine them.
+pub(super) fn members_from_wal(opened: &Opened) -> Option<Vec<Member>> {
     let applied_index = opened.wal_replay()?.applied_to();
     let raft_files = opened.raft_files()?;
     membership::proven(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
@@ -46,15 +49,20 @@ pub(super) fn members_bucket() -> Place {
     Place::Record { bucket: bucket::MEMBERS, key: Vec::new() }
 }
 
+/// The members that the db describes differently than the raft log.
 #[derive(Default)]
-struct MemberDifferencesBetweenDbAndWal {
-    voters_that_db_lists_as_learners: Vec<String>,
-    learners_that_db_lists_as_voters: Vec<String>,
+struct MemberDifferences {
+    /// The voters that the db lists as learners.
+    false_learners: Vec<String>,
+    /// The learners that the db lists as voters.
+    false_voters: Vec<String>,
     name_and_url_differences: Vec<String>,
     has_wrong_peer_urls: bool,
 }
 
-impl MemberDifferencesBetweenDbAndWal {
+impl MemberDifferences {
+    /// Records a wrong role of `in_db`, or else a wrong name or URL. Without `in_wal`, only the
+    /// role can be checked, against `conf_state`.
     fn compare_member(&mut self, in_db: &Member, in_wal: Option<&Member>, conf_state: &ConfState) {
         let name = display_name(in_wal.unwrap_or(in_db));
         let has_wrong_role = match in_wal {
@@ -64,9 +72,9 @@ impl MemberDifferencesBetweenDbAndWal {
         };
 
         if has_wrong_role && in_db.is_learner {
-            self.voters_that_db_lists_as_learners.push(name);
+            self.false_learners.push(name);
         } else if has_wrong_role {
-            self.learners_that_db_lists_as_voters.push(name);
+            self.false_voters.push(name);
         } else if let Some(in_wal) = in_wal
             && name_or_urls_differ(in_wal, in_db)
         {
@@ -80,23 +88,16 @@ impl MemberDifferencesBetweenDbAndWal {
     }
 
     fn report(&self, diagnosis: &mut DiagnosisBuilder) {
-        let has_lost_promotion = !self.voters_that_db_lists_as_learners.is_empty();
+        let has_lost_promotion = !self.false_learners.is_empty();
         if has_lost_promotion {
-            diagnosis.add(
-                Verdict::Recoverable,
-                lost_promotion_warning(&self.voters_that_db_lists_as_learners),
-            );
+            diagnosis.add(Verdict::Recoverable, lost_promotion_warning(&self.false_learners));
         }
-        if !self.learners_that_db_lists_as_voters.is_empty() {
-            diagnosis.add(
-                Verdict::Recoverable,
-                false_voter_warning(&self.learners_that_db_lists_as_voters),
-            );
+        if !self.false_voters.is_empty() {
+            diagnosis.add(Verdict::Recoverable, false_voter_warning(&self.false_voters));
         }
 
         // Releases that lost a promotion also lost names and URLs.
-        let are_symptoms_of_lost_promotion_bug = has_lost_promotion;
-        if self.name_and_url_differences.is_empty() || are_symptoms_of_lost_promotion_bug {
+        if self.name_and_url_differences.is_empty() || has_lost_promotion {
             return;
         }
 
@@ -107,7 +108,7 @@ impl MemberDifferencesBetweenDbAndWal {
             diagnosis.add(Verdict::Recoverable, warning);
         } else {
             let note = Finding::note(Code::MemberAttributes, members_bucket(), message);
-            diagnosis.add_without_changing_verdict(note);
+            diagnosis.add_keeping_verdict(note);
         }
     }
 }
@@ -137,7 +138,8 @@ fn false_voter_warning(member_names: &[String]) -> Finding {
     Finding::warning(Code::LearnerFlag, members_bucket(), message)
 }
 
-/// The WAL only contains the name and client URLs of a member after the member has started.
+/// Whether the name or the URLs differ. An empty name or list of client URLs in the WAL does not
+/// count, because the WAL only has them after the member has started.
 fn name_or_urls_differ(in_wal: &Member, in_db: &Member) -> bool {
     let name_differs = !in_wal.name.is_empty() && in_wal.name != in_db.name;
     let client_urls_differ =

@@ -5,6 +5,10 @@
 //! differences between two members of a cluster. [`cluster`] compares several members. The caller
 //! opens the members. This module opens one again where it needs other data from it, as
 //! [`against_log`] does for that of the WAL alone.
+//!
+//! The *state* of a member is the data that it would serve: its db with its WAL applied. The *base*
+//! of a replay is the db to which the entries are applied. That is usually the member's own, but
+//! may be an empty db or one that a leader has sent.
 
 mod against;
 mod builder;
@@ -79,7 +83,7 @@ pub enum Verdict {
 /// A way to read a member's files that gives a sound state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// The default.
+    /// The default, in which the log is applied to the db.
     Plain,
     /// Only the db.
     NoWal,
@@ -101,7 +105,7 @@ pub enum Way {
 }
 
 impl Verdict {
-    /// A stable name for scripts.
+    /// Returns a stable name for scripts.
     pub fn as_str(self) -> &'static str {
         match self {
             Verdict::Healthy => "healthy",

@@ -28,6 +28,7 @@ pub struct MissingPermission {
     pub command: String,
 }
 
+/// The user who runs etcd.
 pub(crate) struct ServerUser {
     pub uid: u32,
     /// `None` if the user may be in any group.
@@ -37,6 +38,7 @@ pub(crate) struct ServerUser {
 }
 
 impl ServerUser {
+    /// Returns the mode of `file`, shifted so that its lowest three bits are those for this user.
     fn permissions_on(&self, file: &Metadata) -> u32 {
         if file.uid() == self.uid {
             file.mode() >> OWNER_BITS_SHIFT
@@ -53,6 +55,7 @@ struct RequiredAccess<'p> {
     permissions: u32,
 }
 
+/// Lists the permissions that etcd needs, with the directories before the files.
 fn accesses_required_by_etcd<'p>(
     data_dir: &'p Path,
     snap_dir: &'p Path,
@@ -73,6 +76,8 @@ fn accesses_required_by_etcd<'p>(
     accesses
 }
 
+/// Returns the `chown` and `chmod` commands on `root` that give `user` the required permissions on
+/// `file`, which is `root` or lies in it.
 fn recursive_repair_commands(
     user: &ServerUser,
     file: &Metadata,
@@ -93,7 +98,8 @@ fn recursive_repair_commands(
 }
 
 impl MissingPermission {
-    /// Assumes that etcd runs as the owner of `data_dir`, as it usually does.
+    /// Like [`Self::find_for_user`], but assumes that etcd runs as the owner of `data_dir`, as it
+    /// usually does.
     pub(super) fn find_for_dir_owner(data_dir: &Path, wal_dir: Option<&Path>) -> Option<Self> {
         let dir = data_dir.metadata().ok().filter(Metadata::is_dir)?;
         let name = format!("{}:{}", dir.uid(), dir.gid());
@@ -103,6 +109,8 @@ impl MissingPermission {
         Self::find_for_user(&owner, data_dir, &MemberFiles::list(&member, wal_dir).ok()?)
     }
 
+    /// Finds the first path that `user` may not use as etcd needs to, and builds one command that
+    /// repairs all such paths. Returns `None` if there is none, as for root.
     pub(crate) fn find_for_user(
         user: &ServerUser,
         data_dir: &Path,
@@ -126,6 +134,7 @@ impl MissingPermission {
             }
             first_denied_path.get_or_insert(path);
 
+            // The commands are recursive, so one for an enclosing directory covers this path too.
             let mut roots =
                 repaired_roots.iter().copied().chain([files.member.as_path(), &files.wal_dir]);
             let root = roots.find(|root| path.starts_with(root)).unwrap_or(path);
@@ -145,7 +154,7 @@ impl MissingPermission {
         })
     }
 
-    pub(super) fn describe_as_denied_to_dir_owner(&self) -> String {
+    pub(super) fn describe_for_dir_owner(&self) -> String {
         let path = self.path.display();
         format!("user {} owns the data dir but does not have permission to use {path}", self.uid)
     }

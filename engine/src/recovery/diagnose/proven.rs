@@ -1,4 +1,5 @@
-//! Takes the right values from the WAL for a db that differs from it.
+//! Repairs a member's data in memory, if its db differs from its WAL. The WAL has checksums and the
+//! db does not, so a value counts as *proven* if an intact entry shows that it was written.
 
 use std::path::Path;
 
@@ -11,7 +12,7 @@ use crate::{
     keyspace::schema::{RecordKey, Store},
 };
 
-/// The data of a member with every value that its WAL proves.
+/// The data of a member, with changed values replaced by those in its WAL.
 #[derive(Debug)]
 pub(super) struct RepairedMember {
     pub opened: Opened,
@@ -24,7 +25,9 @@ pub(super) struct RepairedMember {
 }
 
 impl RepairedMember {
-    /// Reads the member at `path` again.
+    /// Opens the member at `path` again with the values from its WAL, and then repeats the
+    /// comparison with the WAL. An intact and complete WAL replaces the db; any other corrects
+    /// single records.
     pub fn reopen_with_wal_values(
         path: &Path,
         unrepaired: &Opened,
@@ -33,12 +36,12 @@ impl RepairedMember {
     ) -> Result<Self, AgainstError> {
         let is_wal_damaged = unrepaired.wal_replay().is_some_and(|replay| replay.broken.is_some());
         let repairs = if is_wal_damaged {
-            correct_values_from_damaged_wal(unrepaired, &mut options, progress)?
+            correct_from_damaged_wal(unrepaired, &mut options, progress)?
         } else if unrepaired.wal().is_some_and(|wal| wal.can_rebuild_db()) {
             options.from_wal = true;
             Vec::new()
         } else {
-            correct_values_from_retained_wal_entries(unrepaired, &mut options)?
+            correct_from_retained_entries(unrepaired, &mut options)?
         };
 
         let repaired = member::open(path, &options, progress)?;
@@ -50,12 +53,14 @@ impl RepairedMember {
     }
 }
 
-fn correct_values_from_damaged_wal(
+/// Adds to `options` a correction for each value that differs from the intact beginning of the WAL,
+/// and returns a finding for each.
+fn correct_from_damaged_wal(
     opened: &Opened,
     options: &mut Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, AgainstError> {
-    let common_records = damaged_log::compare_records_with_wal_prefix(opened, options, progress)?;
+    let common_records = damaged_log::compare_with_wal_prefix(opened, options, progress)?;
 
     let wal_part = "the intact beginning";
     let mut repairs = Vec::new();
@@ -70,7 +75,9 @@ fn correct_values_from_damaged_wal(
     Ok(repairs)
 }
 
-fn correct_values_from_retained_wal_entries(
+/// Adds to `options` a correction for each value that differs from an entry which is still in the
+/// WAL, and returns a finding for each.
+fn correct_from_retained_entries(
     opened: &Opened,
     options: &mut Options,
 ) -> Result<Vec<Finding>, AgainstError> {

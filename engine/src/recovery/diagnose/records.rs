@@ -33,12 +33,13 @@ const REPLICATED_BUCKETS: [&str; 6] = [
 
 const MAX_LISTED_RECORDS: usize = 20;
 
-/// Finds records in the db that the WAL did not write. The two stores have different password
-/// hashes for `users_rehashed_by_replay`.
+/// Reports the records of the [`REPLICATED_BUCKETS`] that differ between a db and the one rebuilt
+/// from its WAL. Ignores the passwords of `resalted_users`, which the replay has hashed with
+/// another salt.
 pub(super) fn compare_with_rebuilt_buckets(
     from_db: &Store<'_>,
     from_wal: &Store<'_>,
-    users_rehashed_by_replay: &BTreeSet<Vec<u8>>,
+    resalted_users: &BTreeSet<Vec<u8>>,
 ) -> Result<Vec<Finding>, bolt::Error> {
     let mut findings = Vec::new();
 
@@ -51,15 +52,11 @@ pub(super) fn compare_with_rebuilt_buckets(
         for pair in pair_by_key(db_bucket.as_ref(), wal_bucket.as_ref()) {
             match pair? {
                 (Some(Item { key, value: db_value, .. }), Some(Item { value: wal_value, .. })) => {
-                    let is_password_hash_comparable = bucket_name == bucket::AUTH_USERS
-                        && !users_rehashed_by_replay.contains(key);
+                    let is_password_hash_comparable =
+                        bucket_name == bucket::AUTH_USERS && !resalted_users.contains(key);
                     if db_value != wal_value
                         && (is_password_hash_comparable
-                            || differ_ignoring_member_specific_fields(
-                                bucket_name,
-                                db_value,
-                                wal_value,
-                            ))
+                            || replicated_parts_differ(bucket_name, db_value, wal_value))
                     {
                         changed.add(key);
                     }
@@ -95,9 +92,7 @@ pub(super) fn differing_non_key_records<'a>(
         let right_bucket = right.bucket(bucket_name)?;
         for pair in pair_by_key(left_bucket.as_ref(), right_bucket.as_ref()) {
             let differing = match pair? {
-                (Some(a), Some(b))
-                    if !differ_ignoring_member_specific_fields(bucket_name, a.value, b.value) =>
-                {
+                (Some(a), Some(b)) if !replicated_parts_differ(bucket_name, a.value, b.value) => {
                     None
                 }
                 (a, b) => a.or(b),
@@ -110,34 +105,35 @@ pub(super) fn differing_non_key_records<'a>(
     Ok(record_names)
 }
 
+/// A record that differs between the checked db and the result of a replay.
 pub(super) struct RecordDifference {
     pub printable_key: String,
     /// Whether neither the replay nor the db that it started from has the record.
     pub is_only_in_checked_db: bool,
 }
 
+/// Compares one bucket of `checked_db` with the result of a replay on `replay_base`.
+/// `replayed_records` is the whole bucket after the replay, or `None` if that left it unchanged.
 pub(super) fn compare_bucket_with_replay(
     bucket_name: &'static str,
     checked_db: &Store<'_>,
     replay_base: &Store<'_>,
-    bucket_after_replay_if_changed: Option<&Records>,
+    replayed_records: Option<&Records>,
 ) -> Result<Vec<RecordDifference>, bolt::Error> {
-    let stored = read_bucket_without_member_specific_fields(checked_db, bucket_name)?;
-    let before_replay = read_bucket_without_member_specific_fields(replay_base, bucket_name)?;
-    let changed = bucket_after_replay_if_changed.map(|records| {
+    let stored = read_replicated_parts(checked_db, bucket_name)?;
+    let before_replay = read_replicated_parts(replay_base, bucket_name)?;
+    let changed = replayed_records.map(|records| {
         records
             .iter()
-            .map(|(key, value)| {
-                (key.as_slice(), without_member_specific_fields(bucket_name, value))
-            })
+            .map(|(key, value)| (key.as_slice(), replicated_part(bucket_name, value)))
             .collect_map()
     });
     let after_replay = changed.as_ref().unwrap_or(&before_replay);
 
-    let may_differ_by_configured_min_ttl = bucket_name == bucket::LEASE;
+    let is_lease_bucket = bucket_name == bucket::LEASE;
     let differs = |key: &&[u8]| match (stored.get(*key), after_replay.get(*key)) {
         // The shortest time to live depends on the flags of a server.
-        (Some(_), Some(_)) if may_differ_by_configured_min_ttl => false,
+        (Some(_), Some(_)) if is_lease_bucket => false,
         (stored_value, replayed_value) => stored_value != replayed_value,
     };
     let differing_keys = set_of(stored.keys().chain(after_replay.keys()).copied().filter(differs));
@@ -149,18 +145,20 @@ pub(super) fn compare_bucket_with_replay(
     Ok(differences.collect())
 }
 
-fn read_bucket_without_member_specific_fields<'a>(
+/// Reads all records of a bucket, each with the part of its value that is the same on all members.
+fn read_replicated_parts<'a>(
     store: &Store<'a>,
     bucket_name: &'static str,
 ) -> Result<BTreeMap<&'a [u8], Cow<'a, [u8]>>, bolt::Error> {
     let mut records = BTreeMap::new();
     for item in store.bucket(bucket_name)?.iter().flat_map(Bucket::items) {
         let item = item?;
-        records.insert(item.key, without_member_specific_fields(bucket_name, item.value));
+        records.insert(item.key, replicated_part(bucket_name, item.value));
     }
     Ok(records)
 }
 
+/// Formats a lease id in hexadecimal, and any other key as escaped text.
 fn format_key(bucket_name: &str, key: &[u8]) -> String {
     match (bucket_name, <[u8; 8]>::try_from(key)) {
         (bucket::LEASE, Ok(id)) => format!("{:x}", u64::from_be_bytes(id)),
@@ -182,12 +180,14 @@ pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<
             let item = item?;
             hasher.text(bucket_name);
             hasher.bytes(item.key);
-            hasher.bytes(&without_member_specific_fields(bucket_name, item.value));
+            hasher.bytes(&replicated_part(bucket_name, item.value));
         }
     }
     Ok(hasher.finish())
 }
 
+/// Hashes the name, metadata, value length and value checksum of each live key. The sum of these
+/// hashes does not depend on the order in which the keys are visited.
 fn sum_of_live_key_hashes(
     key_space: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -210,6 +210,7 @@ fn sum_of_live_key_hashes(
     Ok(sum as u64)
 }
 
+/// Counts the differing records of one bucket, and keeps the keys of the first ones.
 struct DifferingRecords {
     bucket_name: &'static str,
     count: u64,
@@ -271,13 +272,13 @@ fn pair_by_key<'l, 'r>(
     pair_sorted(left_items, right_items, |a, b| a.key.cmp(b.key))
 }
 
-fn differ_ignoring_member_specific_fields(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
-    without_member_specific_fields(bucket_name, left)
-        != without_member_specific_fields(bucket_name, right)
+fn replicated_parts_differ(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
+    replicated_part(bucket_name, left) != replicated_part(bucket_name, right)
 }
 
-/// The part of a value that is the same on all members, or the whole value if it cannot be decoded.
-fn without_member_specific_fields<'a>(bucket_name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
+/// Returns the part of a value that is the same on all members, or the whole value if it cannot be
+/// decoded.
+fn replicated_part<'a>(bucket_name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
     let without_password = |user| User { password: Vec::new(), ..user }.encode_to_vec();
     let without_remaining_ttl = |lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec();
 

@@ -1,4 +1,7 @@
 //! Compares a db with the data that an older db and the entries between them give.
+//!
+//! The older db is the *base* of the replay. A *stale* page is one that has missed a write, so it
+//! looks intact but has old contents.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -67,28 +70,30 @@ pub(super) struct ReplayMismatch {
 }
 
 impl ReplayMismatch {
-    /// Returns `None` if some server gets the newer db from this replay.
+    /// Runs `replay` and compares its result with `checked_db`. Returns `None` if they match for
+    /// some outcomes of the ambiguous requests.
+    ///
+    /// A replay that does not keep its values in memory is repeated with them if it fails on a
+    /// value.
     pub fn find(
         replay: InMemoryReplay<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let result = Self::replay_until_guessed_outcomes_match_db(replay, checked_db, progress);
+        let result = Self::search_outcomes(replay, checked_db, progress);
 
         let may_need_omitted_values = !replay.keeps_values_in_memory
             && matches!(result, Err(Error::KeySpace(mvcc::Error::Value { .. })));
         if may_need_omitted_values {
             let replay_with_values = InMemoryReplay { keeps_values_in_memory: true, ..replay };
-            return Self::replay_until_guessed_outcomes_match_db(
-                replay_with_values,
-                checked_db,
-                progress,
-            );
+            return Self::search_outcomes(replay_with_values, checked_db, progress);
         }
         result
     }
 
-    fn replay_until_guessed_outcomes_match_db(
+    /// Repeats `replay` with other outcomes for the ambiguous requests until it reproduces the db,
+    /// and then returns `None`. If no attempt does, returns the mismatch of the first one.
+    fn search_outcomes(
         replay: InMemoryReplay<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
@@ -96,7 +101,7 @@ impl ReplayMismatch {
         let db_keys = KeySpace::open(checked_db.store)?;
         let mut search = RequestOutcomeSearch::default();
         let mut guesses = RequestOutcomeGuesses::default();
-        let mut mismatch_with_default_guesses = None;
+        let mut first_mismatch = None;
 
         for _ in 0..=max_retries(replay, checked_db) {
             let mut resolver = AmbiguousRequestResolver::new(
@@ -104,24 +109,24 @@ impl ReplayMismatch {
                 checked_db.consistent_index_on_disk,
                 &guesses,
             );
-            let replayed = replay
-                .run(&mut |entry| resolver.guess_whether_request_succeeded(entry), progress)?;
-            let AmbiguousRequestResolver {
-                guessed_entries, first_index_not_confirmed_by_db, ..
-            } = resolver;
+            let replayed = replay.run(&mut |entry| resolver.guess_success(entry), progress)?;
+            let AmbiguousRequestResolver { guessed_entries, first_unconfirmed_index, .. } =
+                resolver;
 
             let mut mismatch = Self {
                 db_revision: db_keys.current_revision(),
                 replayed_revision: replayed.keys().revision(),
-                first_ambiguous_index: first_index_not_confirmed_by_db,
+                first_ambiguous_index: first_unconfirmed_index,
                 ..Self::default()
             };
             mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
             mismatch.find_live_keys_only_in_db(replay, &replayed, &db_keys, progress)?;
-            let is_reported_if_all_attempts_fail = mismatch_with_default_guesses.is_none();
+
+            // Hashing passwords is slow, so do it only if this attempt may be reported or may
+            // match.
+            let is_first_attempt = first_mismatch.is_none();
             let may_match_db = mismatch.differing_keys.is_empty();
-            let is_worth_hashing_passwords = is_reported_if_all_attempts_fail || may_match_db;
-            if is_worth_hashing_passwords {
+            if is_first_attempt || may_match_db {
                 mismatch.compare_leases_and_auth(replay, &replayed, checked_db)?;
             }
             if mismatch.is_empty() {
@@ -129,13 +134,13 @@ impl ReplayMismatch {
             }
 
             let similarity = mismatch.similarity_to_db();
-            mismatch_with_default_guesses.get_or_insert(mismatch);
-            match search.next_guesses_after_failed_replay(guesses, &guessed_entries, similarity) {
+            first_mismatch.get_or_insert(mismatch);
+            match search.next_guesses(guesses, &guessed_entries, similarity) {
                 Some(next_guesses) => guesses = next_guesses,
                 None => break,
             }
         }
-        Ok(mismatch_with_default_guesses)
+        Ok(first_mismatch)
     }
 
     fn is_empty(&self) -> bool {
@@ -155,6 +160,8 @@ impl ReplayMismatch {
         }
     }
 
+    /// Records the leases, users and roles that differ between the db and the replay, and the auth
+    /// revisions of both.
     fn compare_leases_and_auth(
         &mut self,
         replay: InMemoryReplay<'_>,
@@ -192,6 +199,8 @@ impl ReplayMismatch {
         Ok(())
     }
 
+    /// Walks the records of the db beside those of the base and the replay, and collects the keys
+    /// that differ. A record may be missing on one side if that side can have compacted it.
     fn compare_histories(
         &mut self,
         replay: InMemoryReplay<'_>,
@@ -228,9 +237,9 @@ impl ReplayMismatch {
                             && !stored_value_equals(&db_keys, stored.value, expected.value))
                 }
                 (Some(expected), None) => {
-                    let can_db_have_compacted_record = revision.main <= db_keys.compact_revision()
+                    let may_be_compacted = revision.main <= db_keys.compact_revision()
                         && !is_live_after_replay(replayed, expected, revision.main)?;
-                    !can_db_have_compacted_record
+                    !may_be_compacted
                 }
                 (None, _) => !is_compacted_in_base,
             };
@@ -246,6 +255,7 @@ impl ReplayMismatch {
         Ok(())
     }
 
+    /// Remembers the first `revision` at which the db has a record that the replay did not produce.
     fn note_unexpected_record(&mut self, revision: i64, checked_db: &CheckedDb<'_>) {
         self.first_revision_differing_from_db.get_or_insert(revision);
         if revision <= checked_db.last_revision_in_file {
@@ -253,7 +263,8 @@ impl ReplayMismatch {
         }
     }
 
-    /// A stale page from before a compaction can revive keys whose tombstones have been removed.
+    /// Collects the live keys of the db that the replay lacks, or has with other metadata. A stale
+    /// page from before a compaction can revive keys whose tombstones have been removed.
     fn find_live_keys_only_in_db(
         &mut self,
         replay: InMemoryReplay<'_>,
@@ -291,11 +302,13 @@ impl ReplayMismatch {
         Ok(())
     }
 
-    /// Whether lost writes of pages explain it, and the rules of another release do not.
+    /// Whether page writes that never reached the disk explain the mismatch, and the rules of
+    /// another etcd release do not.
     pub fn is_explained_by_lost_writes(&self) -> bool {
         self.first_db_revision_not_reproduced.is_none() && self.first_ambiguous_index.is_none()
     }
 
+    /// Lists what differs, as a phrase such as `the revision (7 instead of 9) and 1 key (a)`.
     pub fn describe(&self) -> String {
         let Self { db_revision, replayed_revision, .. } = self;
 
@@ -326,6 +339,8 @@ impl ReplayMismatch {
     }
 }
 
+/// Returns the number of further replays that [`RETRY_BUDGET_BYTES`] allows for inputs of this
+/// size.
 fn max_retries(replay: InMemoryReplay<'_>, checked_db: &CheckedDb<'_>) -> u64 {
     let wal_bytes: u64 = replay.entries.iter().map(|entry| entry.data.len() as u64).sum();
     let bytes_per_replay =
@@ -341,7 +356,7 @@ struct AmbiguousRequestResolver<'d, 'a> {
     last_index_in_db_file: u64,
     guesses_to_follow: &'d RequestOutcomeGuesses,
     guessed_entries: Vec<GuessedEntry>,
-    first_index_not_confirmed_by_db: Option<u64>,
+    first_unconfirmed_index: Option<u64>,
 }
 
 impl<'d, 'a> AmbiguousRequestResolver<'d, 'a> {
@@ -355,14 +370,17 @@ impl<'d, 'a> AmbiguousRequestResolver<'d, 'a> {
             last_index_in_db_file,
             guesses_to_follow,
             guessed_entries: Vec::new(),
-            first_index_not_confirmed_by_db: None,
+            first_unconfirmed_index: None,
         }
     }
 
-    fn guess_whether_request_succeeded(&mut self, entry: &RequestWithAmbiguousOutcome<'_>) -> bool {
+    /// Decides whether the server accepted the request in `entry`. It did not if the db's next
+    /// record contradicts it. Otherwise this follows the guesses, and remembers the entry as
+    /// guessed.
+    fn guess_success(&mut self, entry: &RequestWithAmbiguousOutcome<'_>) -> bool {
         let record_match = match_with_next_db_record(self.db_keys, entry);
         if record_match != RecordMatch::Matches {
-            self.first_index_not_confirmed_by_db.get_or_insert(entry.index);
+            self.first_unconfirmed_index.get_or_insert(entry.index);
         }
         if record_match == RecordMatch::Contradicts {
             return false;
@@ -397,6 +415,8 @@ enum RecordMatch {
     Unknown,
 }
 
+/// Checks whether the request in `entry` can have written the db's first record at the revision
+/// that it would have created.
 fn match_with_next_db_record(
     db_keys: &KeySpace<'_>,
     entry: &RequestWithAmbiguousOutcome<'_>,
@@ -453,6 +473,7 @@ fn without_value(kv: KeyValueRef<'_>) -> KeyValueRef<'_> {
     KeyValueRef { value: &[], ..kv }
 }
 
+/// Whether `record`, which was written at `revision`, is still the newest one of a live key.
 fn is_live_after_replay(
     replayed: &State<'_>,
     record: KeyValueRef<'_>,
@@ -463,6 +484,8 @@ fn is_live_after_replay(
         .is_some_and(|live| live.mod_revision == revision && live.version == record.version))
 }
 
+/// Returns all records in the order of their revisions, except those with an empty key. A restore
+/// writes such a record to raise the revision.
 fn records_except_revision_bump<'a>(
     key_space: &KeySpace<'a>,
 ) -> impl Iterator<Item = Result<Record<'a>, mvcc::Error>> + use<'a> {

@@ -39,7 +39,7 @@ pub enum StartOutcome {
     Unsupported,
 }
 
-/// What one release of etcd does when it is started on a data dir.
+/// A prediction of what one release of etcd does when it is started on a data dir.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ServerStart {
@@ -52,6 +52,7 @@ pub struct ServerStart {
     /// Set if the files are intact, but etcd only starts if it allows at least this many learners.
     #[serde(rename = "maxLearners", skip_serializing_if = "Option::is_none")]
     pub max_learners: Option<usize>,
+    /// Whether this release rejects the list of members in the db.
     #[serde(skip)]
     pub(crate) has_wrong_member_list: bool,
 }
@@ -75,14 +76,12 @@ impl ServerStart {
     /// checks of these files.
     pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], etcd_release: Server) -> Self {
         let problem = find_db_open_problem(opened, etcd_release)
-            .or_else(|| find_data_that_release_rejects(opened, etcd_release))
+            .or_else(|| find_rejected_data(opened, etcd_release))
             .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, etcd_release))
             .or_else(|| find_wal_problem(opened, etcd_release))
             .or_else(|| find_db_wal_mismatch(opened, etcd_release))
             .or_else(|| find_problem_in_findings(findings))
-            .or_else(|| {
-                outcome_unknown(missing_permission(opened)?.describe_as_denied_to_dir_owner())
-            });
+            .or_else(|| outcome_unknown(missing_permission(opened)?.describe_for_dir_owner()));
 
         // Only the node's settings show whether the limit was raised from its default of 1.
         const DEFAULT_MAX_LEARNERS: usize = 1;
@@ -98,10 +97,8 @@ impl ServerStart {
             };
         }
 
-        let has_wrong_member_list = opened
-            .start_obstacle(etcd_release)
-            .as_ref()
-            .is_some_and(is_caused_by_member_list_in_db);
+        let has_wrong_member_list =
+            opened.start_obstacle(etcd_release).as_ref().is_some_and(is_member_list_problem);
         Self { has_wrong_member_list, ..Self::new(etcd_release, problem) }
     }
 
@@ -122,14 +119,15 @@ impl ServerStart {
         Self::new(etcd_release, problem)
     }
 
-    /// The answer for a release that is newer than the tested ones.
+    /// Returns an unknown outcome, for a release that is newer than the tested ones.
     pub(crate) fn untested(version: String) -> Self {
         let why = format!("etcdsnap has not been tested with etcd {version}");
         Self::for_version(version, outcome_unknown(why))
     }
 
-    /// Corrects a start that the comparison with other members has shown to be unsafe.
-    pub(crate) fn downgrade_if_predicted_to_start(&mut self, outcome: StartOutcome, why: &str) {
+    /// Replaces the prediction of a correct start by `outcome`, because the comparison with other
+    /// members has shown it to be unsafe. Any other prediction stays.
+    pub(crate) fn mark_unsafe(&mut self, outcome: StartOutcome, why: &str) {
         if self.can_start_with_correct_data() {
             self.outcome = outcome;
             self.why = Some(why.to_owned());
@@ -176,6 +174,8 @@ fn find_db_open_problem(opened: &Opened, etcd_release: Server) -> Option<StartPr
     }
 }
 
+/// Whether the damage in the db makes bbolt panic before etcd can start.
+///
 /// Without a stored freelist, bbolt visits every page of the tree when it opens a file, and panics
 /// on a page of the wrong type. The bbolt of etcd 3.4 does not compare page ids, and accepts a page
 /// with further flags.
@@ -189,11 +189,11 @@ fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Server) -> bool {
     opened.findings_in_pages_read_at_startup().iter().any(is_fatal)
 }
 
-fn find_data_that_release_rejects(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
+fn find_rejected_data(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
     opened.start_obstacle(etcd_release).and_then(start_fails)
 }
 
-fn is_caused_by_member_list_in_db(start_failure: &Obstacle) -> bool {
+fn is_member_list_problem(start_failure: &Obstacle) -> bool {
     matches!(
         start_failure,
         Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters
@@ -205,6 +205,7 @@ fn find_unsupported_downgrade(meta: &MetaRecords, etcd_release: Server) -> Optio
     Some(StartProblem { outcome: StartOutcome::Unsupported, why })
 }
 
+/// Finds a problem that the WAL has by itself, regardless of how it fits the db.
 fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
     let Some(wal) = opened.wal() else { return outcome_unknown("the WAL was not read") };
     if wal.segments == 0 {
@@ -238,7 +239,8 @@ fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProble
     None
 }
 
-/// etcd takes any WAL for that of a member that knows its cluster.
+/// Whether etcd created its db and WAL, but stopped before it committed any entry. At the next
+/// start, etcd takes any WAL for that of a member that knows its cluster.
 fn was_first_start_interrupted(opened: &Opened) -> bool {
     let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
     let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
@@ -249,6 +251,7 @@ fn was_first_start_interrupted(opened: &Opened) -> bool {
         && opened.db_state() == Some(DbState::Sound)
 }
 
+/// Finds a reason why etcd may be unable to continue the db with its raft snapshot and WAL.
 fn find_db_wal_mismatch(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
     let uses_leader_db = uses_db_from_leader(opened);
     let db_state = opened.db_state()?;
@@ -289,8 +292,9 @@ fn find_problem_in_findings(findings: &[Finding]) -> Option<StartProblem> {
     findings.iter().filter(|finding| finding.severity != Severity::Note).find_map(start_problem_for)
 }
 
-/// A finding with a narrower place is about etcd's own records, such as a compaction mark or a sub
-/// revision, which need not change any answer.
+/// Whether `finding` reports changed values of keys. One with a narrower place than the file is
+/// about etcd's own records, such as a compaction mark or a sub revision, which need not change any
+/// answer.
 fn is_about_changed_key_values(finding: &Finding) -> bool {
     let is_about_etcd_metadata = finding.place != Place::File;
     finding.code == Code::ValueChanged && !is_about_etcd_metadata
@@ -302,10 +306,12 @@ fn shows_wrong_data(finding: &Finding) -> bool {
     affects_clients && finding.severity == Severity::Damage
 }
 
+/// Returns the reason why `finding` makes the outcome of a start unknown, or `None` if etcd repairs
+/// the problem itself or is not affected by it.
 fn start_problem_for(finding: &Finding) -> Option<StartProblem> {
-    let will_etcd_rebuild_db_from_wal = matches!(finding.code, Code::DbMissing | Code::DbBlank);
-    let will_bbolt_rewrite_meta_page = finding.code == Code::MetaHeader;
-    if will_etcd_rebuild_db_from_wal || will_bbolt_rewrite_meta_page {
+    let is_db_rebuilt = matches!(finding.code, Code::DbMissing | Code::DbBlank);
+    let is_meta_rewritten = finding.code == Code::MetaHeader;
+    if is_db_rebuilt || is_meta_rewritten {
         return None;
     }
 

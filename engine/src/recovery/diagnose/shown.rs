@@ -8,10 +8,11 @@ use crate::{
     keyspace::schema::{MetaRecords, Store},
 };
 
+/// The findings that every answer has anyway, so they are not repeated here.
 const REPORTED_WITH_EVERY_ANSWER: [Code; 2] = [Code::WalDamaged, Code::UnsyncedWal];
 
-/// Findings that need no check of all pages: a log that was not applied or only partly, the
-/// freelist of `db`, its compaction marks, and a downgrade in progress.
+/// Returns the findings that need no check of all pages: a log that was not applied or only partly,
+/// the freelist of `db`, its compaction marks, and a downgrade in progress.
 ///
 /// # Errors
 /// If a page on the path to the compaction marks is damaged.
@@ -27,11 +28,11 @@ pub fn shown_findings(opened: &Opened, db: &Db<'_>) -> Result<Vec<Finding>, bolt
 
     let (meta, meta_findings) = MetaRecords::read(&Store::new(*db))?;
     findings.extend(meta_findings);
-    let etcd_downgrade_in_progress = downgrade(&meta);
-    findings.extend(etcd_downgrade_in_progress);
+    findings.extend(downgrade(&meta));
     Ok(findings)
 }
 
+/// Returns why the WAL was not applied, or else the warnings and damage from [`log_findings`].
 fn serious_wal_findings(opened: &Opened) -> Vec<Finding> {
     if let Some(failure) = opened.wal_replay_failure() {
         let severity = if failure.damage { Severity::Damage } else { Severity::Warning };

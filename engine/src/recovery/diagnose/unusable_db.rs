@@ -22,8 +22,8 @@ pub(super) fn is_own_db_intact(opened: &Opened) -> bool {
     opened.db_state() == Some(DbState::Sound)
 }
 
-/// The WAL is only summarized if there is no db.
-pub(super) fn wal_summary_if_db_is_absent(opened: &Opened) -> Option<&Summary> {
+/// Returns the summary of the WAL's entries, which only exists if the member has no db.
+pub(super) fn wal_only_summary(opened: &Opened) -> Option<&Summary> {
     opened.wal()?.summary.as_ref()
 }
 
@@ -32,6 +32,8 @@ pub(super) fn is_intact_db_ignored(opened: &Opened) -> bool {
     is_own_db_intact(opened) && is_built_from_wal_alone(opened)
 }
 
+/// Reports why the member's own db cannot be used. Returns `None` if it is intact, or if its state
+/// is unknown.
 pub(super) fn unusable_db_finding(opened: &Opened) -> Option<Finding> {
     match opened.db_state()? {
         DbState::Missing => Some(missing_db_finding(opened)),
@@ -81,6 +83,8 @@ fn damaged_db_finding(opened: &Opened) -> Finding {
     Finding::damage(Code::DbDamaged, Place::File, summarize_damage(&damage))
 }
 
+/// Summarizes the findings in one sentence: the damaged pages if all findings are about a wrong
+/// page id, and otherwise their number and the first one.
 fn summarize_damage(damage: &[&Finding]) -> String {
     let count = damage.len() as u64;
 

@@ -8,7 +8,7 @@ use crate::{
     },
 };
 
-/// A finding if a downgrade was started and has not ended.
+/// Returns a warning if a downgrade was started and has not ended.
 pub fn downgrade(meta: &MetaRecords) -> Option<Finding> {
     let target = meta.downgrade.as_ref().and_then(Downgrade::target)?;
     let place = Place::Record { bucket: bucket::CLUSTER, key: meta::DOWNGRADE.as_bytes().to_vec() };

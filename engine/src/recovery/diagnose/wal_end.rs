@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     Verdict, builder::DiagnosisBuilder, machine::undersized_next_segment,
-    unusable_db::wal_summary_if_db_is_absent,
+    unusable_db::wal_only_summary,
 };
 use crate::{
     base::finding::{Code, Finding, Severity, counted},
@@ -16,7 +16,7 @@ use crate::{
     input::member::Opened,
 };
 
-/// The warning if the sizes of the WAL's files show that its end may be missing, as in an
+/// Returns a warning if the sizes of the WAL's files show that its end may be missing, as in an
 /// incomplete copy.
 pub(crate) fn truncated_wal_warning(opened: &Opened) -> Option<Finding> {
     if opened.has_damaged_wal() {
@@ -31,6 +31,8 @@ pub(crate) fn truncated_wal_warning(opened: &Opened) -> Option<Finding> {
     })
 }
 
+/// Reports the signs that an undamaged WAL may lack its end: a torn last record, a full segment
+/// without a successor, or a segment that is shorter than etcd allocates it.
 pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     match opened.wal().and_then(|wal| wal.end.as_ref()) {
         Some(LogEnd::Torn(position)) => report_torn_write(opened, position, diagnosis),
@@ -38,9 +40,7 @@ pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder
         Some(LogEnd::Clean(position)) if position.offset >= SEGMENT_BYTES => {
             report_missing_next_segment(opened, position, diagnosis)
         }
-        Some(LogEnd::Clean(position)) => {
-            check_for_truncation_after_last_record(opened, position, diagnosis)
-        }
+        Some(LogEnd::Clean(position)) => check_segment_size(opened, position, diagnosis),
         Some(LogEnd::Damaged(..)) | None => {}
     }
 }
@@ -66,15 +66,18 @@ fn has_begun_next_segment(opened: &Opened) -> bool {
     spare_segments(opened).filter_map(first_checksum).any(|first| Some(first) == last_checksum())
 }
 
-/// etcd allocates a new spare segment after each change, so an older one suggests that no change
-/// was finished. A copy may have other times, so this is no proof.
-fn may_have_stopped_before_next_segment(opened: &Opened) -> bool {
+/// Whether the spare segments are older than the last segment. etcd allocates a new spare segment
+/// after each change of segments, so an older one suggests that no change was finished. A copy may
+/// have other times, so this is no proof.
+fn is_spare_segment_older(opened: &Opened) -> bool {
     let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
     let last_segment = opened.member_files().and_then(|files| files.segments.last());
     let newest_spare = spare_segments(opened).filter_map(|path| modified(&path)).max();
     newest_spare.is_some() && newest_spare < last_segment.and_then(|(_, path)| modified(path))
 }
 
+/// Reports a full last segment that has no successor. Writes only count as lost if nothing suggests
+/// that etcd ran out of disk space or was killed at that point.
 fn report_missing_next_segment(
     opened: &Opened,
     wal_end: &wal::At,
@@ -91,13 +94,13 @@ fn report_missing_next_segment(
         return;
     }
 
-    if may_have_stopped_before_next_segment(opened) {
+    if is_spare_segment_older(opened) {
         let message = format!(
             "the last WAL segment is full (it ends at {wal_end}), and no segment follows. Either \
              etcd was killed while it changed segments and nothing is lost, or the next segment \
              is missing. Unless you know of another segment, start etcd on these files"
         );
-        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
+        diagnosis.warn_keeping_verdict(Code::TornWal, message);
         return;
     }
 
@@ -108,7 +111,8 @@ fn report_missing_next_segment(
     diagnosis.add_warning(Verdict::RecoverableWithLoss, Code::NextSegmentMissing, message);
 }
 
-/// The size of the segment at `position`, if it has less than the space that a server allocates.
+/// Returns the size of the segment at `position`, if it has less than the space that a server
+/// allocates.
 fn truncated_segment_size(opened: &Opened, position: &wal::At) -> Option<u64> {
     let files = opened.member_files()?;
     let (_, path) = files.segments.iter().find(|(name, _)| *name == position.segment)?;
@@ -122,13 +126,11 @@ fn truncated_segment_size(opened: &Opened, position: &wal::At) -> Option<u64> {
     (size < SEGMENT_BYTES && !was_repaired_by_etcd).then_some(size)
 }
 
-fn check_for_truncation_after_last_record(
-    opened: &Opened,
-    wal_end: &wal::At,
-    diagnosis: &mut DiagnosisBuilder,
-) {
+/// Warns if the file of the last segment ends with its last record, without the zeros that etcd
+/// allocates after it.
+fn check_segment_size(opened: &Opened, wal_end: &wal::At, diagnosis: &mut DiagnosisBuilder) {
     // etcd 2.x has no db, and does not preallocate its segments.
-    let may_be_etcd_2 = wal_summary_if_db_is_absent(opened).is_some();
+    let may_be_etcd_2 = wal_only_summary(opened).is_some();
     let is_preallocation_expected = !may_be_etcd_2;
     if is_preallocation_expected && truncated_segment_size(opened, wal_end) == Some(wal_end.offset)
     {
@@ -138,27 +140,30 @@ fn check_for_truncation_after_last_record(
              nothing is lost. If this is an incomplete copy, later writes are missing. Compare \
              the size with the original"
         );
-        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
+        diagnosis.warn_keeping_verdict(Code::TornWal, message);
     }
 }
 
+/// Reports a WAL that ends with an incomplete record at `position`. The finding depends on whether
+/// committed entries are missing, and on whether further entries follow the gap.
 fn report_torn_write(opened: &Opened, position: &wal::At, diagnosis: &mut DiagnosisBuilder) {
     if let Some(commit_index) = opened.committed_index_beyond_end_of_wal() {
         let message = format!(
             "the WAL ends with an incomplete record at {position}, although the files show that \
              the entries up to {commit_index} were committed"
         );
-        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
+        diagnosis.warn_keeping_verdict(Code::TornWal, message);
         return;
     }
 
-    match count_unsynced_entries_after_gap(opened) {
+    match count_unsynced_entries(opened) {
         0 => report_partial_last_record(opened, position, diagnosis),
         count => report_unsynced_entries(count, position, diagnosis),
     }
 }
 
-fn count_unsynced_entries_after_gap(opened: &Opened) -> u64 {
+/// Counts the entries that follow a torn record, which etcd discards.
+fn count_unsynced_entries(opened: &Opened) -> u64 {
     if let Some(replay) = opened.wal_replay() {
         return replay.unsynced;
     }
@@ -167,6 +172,8 @@ fn count_unsynced_entries_after_gap(opened: &Opened) -> u64 {
     rest_of_wal.map_or(0, |rest| rest.entries.len() as u64)
 }
 
+/// Reports a torn record that no entry follows. This is normal after a crash, so it is only a
+/// warning if the segment is also too short.
 fn report_partial_last_record(
     opened: &Opened,
     position: &wal::At,
@@ -179,14 +186,14 @@ fn report_partial_last_record(
              bytes for each segment, and this file has only {size}. If this is an incomplete \
              copy, later writes are missing. Compare the size with the original"
         );
-        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
+        diagnosis.warn_keeping_verdict(Code::TornWal, message);
         return;
     }
 
     // The caller found no committed entry beyond the end of the WAL. Without a db, that does not
     // prove that the record was never complete.
-    let was_wal_end_checked_against_db = opened.meta_on_disk().is_some();
-    let message = if was_wal_end_checked_against_db {
+    let has_db = opened.meta_on_disk().is_some();
+    let message = if has_db {
         format!(
             "the last WAL record (at {position}) was only partially written before the crash and \
              was never acknowledged"
@@ -208,5 +215,5 @@ fn report_unsynced_entries(count: u64, position: &wal::At, diagnosis: &mut Diagn
          are lost",
         counted(count, "entry", "entries")
     );
-    diagnosis.warn_without_changing_verdict(Code::UnsyncedWal, message);
+    diagnosis.warn_keeping_verdict(Code::UnsyncedWal, message);
 }

@@ -6,7 +6,7 @@ use super::{
     Verdict, Way,
     builder::DiagnosisBuilder,
     in_the_way::files_to_move_if_start_is_possible,
-    unusable_db::{is_own_db_intact, wal_summary_if_db_is_absent},
+    unusable_db::{is_own_db_intact, wal_only_summary},
     wal_end::check_end_of_wal,
 };
 use crate::{
@@ -17,12 +17,14 @@ use crate::{
     input::v2store,
 };
 
+/// Returns the findings of [`check_raft_files`], without a verdict.
 pub(super) fn raft_file_findings(opened: &Opened) -> Vec<Finding> {
     let mut diagnosis = DiagnosisBuilder::healthy();
     check_raft_files(opened, &mut diagnosis);
     diagnosis.finish().findings
 }
 
+/// Runs all checks of the WAL and the raft snapshots.
 pub(super) fn check_raft_files(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     check_wal_damage(opened, diagnosis);
     check_unreadable_raft_snapshots(opened, diagnosis);
@@ -34,6 +36,8 @@ pub(super) fn check_raft_files(opened: &Opened, diagnosis: &mut DiagnosisBuilder
     check_v2_store(opened, diagnosis);
 }
 
+/// Reports damage in the WAL, or else checks its end. Prefers the damage as the replay has seen it,
+/// because only the replay knows whether entries are lost.
 fn check_wal_damage(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     let damage_found_by_replay = opened.wal_replay().and_then(|replay| replay.broken.clone());
     let end_found_by_parser = opened.wal().and_then(|wal| wal.end.as_ref());
@@ -41,8 +45,7 @@ fn check_wal_damage(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     if let Some(damage) = damage_found_by_replay {
         let verdict =
             if damage.bridged { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
-        let replay_up_to_last_usable_entry = Way::To(damage.good_to);
-        diagnosis.recovery_methods = vec![replay_up_to_last_usable_entry];
+        diagnosis.recovery_methods = vec![Way::To(damage.good_to)];
         diagnosis.add(verdict, Lacking(damage).finding());
     } else if let Some(LogEnd::Damaged(position, damage)) = end_found_by_parser {
         let effect_on_etcd = damage.servers();
@@ -67,19 +70,21 @@ fn check_unreadable_raft_snapshots(opened: &Opened, diagnosis: &mut DiagnosisBui
         "the raft snapshot {name}{and_more} cannot be read: {error}. etcd 3.6 and earlier require \
          a raft snapshot that matches the WAL, unless the WAL begins with the first entry"
     );
-    diagnosis.warn_without_changing_verdict(Code::SnapfileDamaged, message);
+    diagnosis.warn_keeping_verdict(Code::SnapfileDamaged, message);
 }
 
+/// Warns about transactions that etcd refused to their client, but that releases up to 3.6 apply
+/// when they replay the WAL at startup.
 fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     let Some(replay) = opened.wal_replay() else { return };
     let applies_refused_txns_at_startup = replay.line < Line::V3_7;
     if !applies_refused_txns_at_startup {
         return;
     }
-    let txns_refused_only_by_proposer = &replay.txns_writing_on_some_members_only;
-    let Some(first) = txns_refused_only_by_proposer.first() else { return };
+    let refused_txns = &replay.txns_writing_on_some_members_only;
+    let Some(first) = refused_txns.first() else { return };
 
-    let count = txns_refused_only_by_proposer.len();
+    let count = refused_txns.len();
     let keys: Vec<String> = first.keys.iter().map(|key| key.escape_ascii().to_string()).collect();
     let refusal = match count {
         1 => format!("etcd refused the transaction in entry {}", first.index),
@@ -93,9 +98,8 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
 
     // Only the member that answers the client refuses such a transaction. If it has peers, they
     // have applied the writes already.
-    let have_peers_already_applied_txns = !replay.is_member_only_voter();
-    let verdict =
-        if have_peers_already_applied_txns { Verdict::Healthy } else { Verdict::Recoverable };
+    let has_peers = !replay.is_member_only_voter();
+    let verdict = if has_peers { Verdict::Healthy } else { Verdict::Recoverable };
     diagnosis.add_warning(verdict, Code::RefusedTxn, message);
 }
 
@@ -113,7 +117,7 @@ fn check_oversized_record(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
 }
 
 fn check_wal_without_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    let Some(summary) = wal_summary_if_db_is_absent(opened) else { return };
+    let Some(summary) = wal_only_summary(opened) else { return };
 
     let message = if summary.is_v2() {
         format!(
@@ -145,6 +149,7 @@ fn format_paths(paths: &[PathBuf]) -> String {
     Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(" ")
 }
 
+/// Reports keys of the v2 API, or a raft snapshot whose v2 store cannot be parsed.
 fn check_v2_store(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     match opened.v2_summary() {
         Some(Ok(summary)) => diagnosis.findings.extend(summary.finding()),
@@ -153,7 +158,7 @@ fn check_v2_store(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
             let message = format!(
                 "{error},{source}. etcd 3.6 and earlier cannot start from this raft snapshot"
             );
-            diagnosis.warn_without_changing_verdict(Code::V2Unreadable, message);
+            diagnosis.warn_keeping_verdict(Code::V2Unreadable, message);
         }
         // Another finding already reports missing entries.
         Some(Err(_)) => {}
@@ -161,23 +166,27 @@ fn check_v2_store(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     }
 }
 
+/// Reports the result of applying the WAL to the db, or why that was not possible.
 fn check_replay(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     if let Some(replay) = opened.wal_replay() {
         report_successful_replay(opened, replay, diagnosis);
     } else if let Some(failure) = opened.wal_replay_failure() {
         report_failed_replay(opened, failure, diagnosis);
     } else if let Some(restore_index) = opened.wal().and_then(|wal| wal.restored) {
-        report_restored_data_lost_with_damaged_db(restore_index, diagnosis);
+        report_lost_restored_data(restore_index, diagnosis);
     }
 }
 
-/// The WAL is not applied to a damaged db, but it still has the writes since the restore.
-fn report_restored_data_lost_with_damaged_db(restore_index: u64, diagnosis: &mut DiagnosisBuilder) {
+/// Reports that the data from a restore is lost with the db. The WAL is not applied to a damaged
+/// db, but it still has the writes since the restore.
+fn report_lost_restored_data(restore_index: u64, diagnosis: &mut DiagnosisBuilder) {
     diagnosis.recovery_methods = vec![Way::FromWal];
     let message = BootError::RestoredLog { index: restore_index }.to_string();
     diagnosis.add_damage(Verdict::RecoverableWithLoss, Code::RestoredLog, message);
 }
 
+/// Reports why the WAL could not be applied to the db, and offers each of the two alone if it is of
+/// use.
 fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut DiagnosisBuilder) {
     let code = replay_failure_code(failure);
     diagnosis.recovery_methods.clear();
@@ -206,6 +215,7 @@ fn was_wal_recreated(opened: &Opened) -> bool {
     opened.wal().is_some_and(|wal| wal.was_recreated_for_existing_db)
 }
 
+/// Whether the WAL gives useful data without the db, after the replay failed with `replay_failure`.
 fn is_wal_worth_recovering_alone(opened: &Opened, replay_failure: Code) -> bool {
     // A WAL without keys is no alternative to an intact db. etcd begins one if it starts without
     // its WAL, and derives its ids from its settings again.
@@ -219,15 +229,14 @@ fn is_wal_worth_recovering_alone(opened: &Opened, replay_failure: Code) -> bool 
             has_writes_since_restore || wal.is_some_and(|wal| wal.can_rebuild_db())
         }
         // The db was restored next to an older WAL, which has the data from before the restore.
-        Code::RestoredDb => {
-            wal.is_some_and(|wal_from_before_restore| wal_from_before_restore.begins_at_first)
-        }
+        Code::RestoredDb => wal.is_some_and(|old_wal| old_wal.begins_at_first),
         // The restored db is lost, but the WAL has the writes since the restore.
         Code::RestoredLog => true,
         _ => false,
     }
 }
 
+/// Whether the WAL is intact and complete, and none of its requests writes a key.
 fn has_wal_never_written_keys(opened: &Opened) -> bool {
     let Some(raft_files) = opened.raft_files() else { return false };
     let has_full_history =
@@ -257,11 +266,12 @@ pub(super) fn replay_failure_code(failure: &NotReplayed) -> Code {
     }
 }
 
+/// Reports what the replay has noticed, such as a db that is behind, or uncommitted entries.
 fn report_successful_replay(opened: &Opened, replay: &Report, diagnosis: &mut DiagnosisBuilder) {
     if was_wal_recreated(opened) {
         let message = "etcd lost its WAL and created a new one next to the existing db. Writes \
             that were only in the old WAL are lost";
-        diagnosis.warn_without_changing_verdict(Code::NewWal, message);
+        diagnosis.warn_keeping_verdict(Code::NewWal, message);
     }
 
     if replay.applied > 0 && replay.base == Base::Db {
@@ -273,7 +283,7 @@ fn report_successful_replay(opened: &Opened, replay: &Report, diagnosis: &mut Di
         diagnosis.add_note(Code::DbBehind, message);
     }
 
-    check_raft_snapshot_ahead_of_db(opened, replay, diagnosis);
+    check_snapshot_ahead(opened, replay, diagnosis);
     check_missing_start_of_wal(opened, replay, diagnosis);
 
     let Report { notable: uncommitted_changes, resalted: users_with_clear_password, .. } = replay;
@@ -293,11 +303,9 @@ fn report_successful_replay(opened: &Opened, replay: &Report, diagnosis: &mut Di
     }
 }
 
-fn check_raft_snapshot_ahead_of_db(
-    opened: &Opened,
-    replay: &Report,
-    diagnosis: &mut DiagnosisBuilder,
-) {
+/// Warns if etcd would refuse the db because a raft snapshot is newer, although the WAL has all the
+/// entries in between. Names the files to move away, if that lets etcd start.
+fn check_snapshot_ahead(opened: &Opened, replay: &Report, diagnosis: &mut DiagnosisBuilder) {
     let Some(snapshot_index) = replay.refused_at else { return };
     let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| !damage.bridged);
     if has_lost_entries {
@@ -332,9 +340,10 @@ fn check_raft_snapshot_ahead_of_db(
     diagnosis.add_warning(Verdict::Recoverable, Code::SnapshotAhead, message);
 }
 
+/// Reports a WAL that neither begins at entry 1 nor has the raft snapshot that it follows. No data
+/// is lost, because the db has the earlier entries.
 fn check_missing_start_of_wal(opened: &Opened, replay: &Report, diagnosis: &mut DiagnosisBuilder) {
-    let db_index_if_no_snapshot_fits_wal = replay.without_snapfile;
-    let Some(db_index) = db_index_if_no_snapshot_fits_wal else { return };
+    let Some(db_index) = replay.without_snapfile else { return };
 
     let cause = match missing_raft_snapshot_index(opened) {
         Some(_) => {
@@ -349,7 +358,8 @@ fn check_missing_start_of_wal(opened: &Opened, replay: &Report, diagnosis: &mut 
     diagnosis.add_damage(Verdict::Recoverable, Code::WalPurged, message);
 }
 
-/// The index of the newest raft snapshot that the WAL records, if there is no intact file for it.
+/// Returns the index of the newest raft snapshot that the WAL records, if there is no intact file
+/// for it.
 pub(super) fn missing_raft_snapshot_index(opened: &Opened) -> Option<u64> {
     let raft_files = opened.raft_files()?;
     let newest_index =

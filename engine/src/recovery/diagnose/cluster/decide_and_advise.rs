@@ -68,7 +68,7 @@ pub(crate) fn diagnose_and_choose_state(
         rebuilt_state.opened.check()?;
     }
 
-    let annotated = add_findings_about_unused_files(&inputs, &decision, &assessment)?;
+    let annotated = annotate_unused_files(&inputs, &decision, &assessment)?;
     let advice_context = Gathered {
         facts: &annotated.inputs,
         survey: &decision.survey,
@@ -83,6 +83,7 @@ pub(crate) fn diagnose_and_choose_state(
     };
     let members_in_wals: Vec<Member> =
         examined.iter().flat_map(Examined::members_in_wal_if_own_name_is_unknown).collect();
+
     let mut answer = build_answer(&advice_context, &assessment, settings, &members_in_wals);
     add_member_details(&mut answer, examined, settings);
     if let Some(recovery) = &mut answer.recovery {
@@ -119,6 +120,7 @@ pub(crate) fn diagnose_and_choose_state(
     })
 }
 
+/// Compares the inputs, marks the dbs that have lost writes as damaged, and chooses the best state.
 fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecision, AgainstError> {
     let survey = Survey::new(&inputs.facts);
     let mut data_groups = group_dirs_by_data(inputs, &RepairedMembers::none(), &survey)?;
@@ -127,9 +129,8 @@ fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecisio
     let damaged_inputs = mark_dbs_with_lost_writes(inputs, divergence.as_ref())?;
     if !damaged_inputs.is_empty() {
         // These dbs give no state any more, but the answer still lists their differences.
-        let comparison_without_damaged_dbs = Survey::new(&inputs.facts);
-        data_groups =
-            group_dirs_by_data(inputs, &RepairedMembers::none(), &comparison_without_damaged_dbs)?;
+        let updated_survey = Survey::new(&inputs.facts);
+        data_groups = group_dirs_by_data(inputs, &RepairedMembers::none(), &updated_survey)?;
         if let Some(divergence) = &mut divergence {
             divergence.inputs_grouped_by_data.mark_contradicted_by_wal(damaged_inputs);
         }
@@ -144,7 +145,9 @@ struct AnnotatedFacts {
     rebuilt_state: Option<Facts>,
 }
 
-fn add_findings_about_unused_files(
+/// Copies the facts about each input and about the rebuilt state, and adds the findings about
+/// unused files. These depend on what is recovered.
+fn annotate_unused_files(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
     checked: &CheckedRecoveryDecision,
@@ -167,6 +170,7 @@ fn add_findings_about_unused_files(
     Ok(annotated)
 }
 
+/// Fills in the parts of each member's answer that need the examined input itself.
 fn add_member_details(answer: &mut Answer, inputs: &[Examined], settings: &RecoverySettings) {
     for (member, input) in answer.members.iter_mut().zip(inputs) {
         member.version = input.etcd_version();

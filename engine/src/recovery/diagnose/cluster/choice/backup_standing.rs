@@ -1,6 +1,7 @@
-//! Describes how each backup differs from a state. The ledger has decided what that means.
+//! Describes for the report how each backup differs from a proposed state. Whether the state loses
+//! any writes is decided by its ledger, not here.
 
-use super::proposal::{RecoveryProposal, is_about_main_db_of_input, reports_loss_or_damage};
+use super::proposal::{RecoveryProposal, is_about_main_db, reports_loss_or_damage};
 use crate::{
     keyspace::mvcc::{Error, KeySpace},
     recovery::diagnose::cluster::comparison::{
@@ -27,7 +28,8 @@ pub struct FileStanding {
     pub may_be_unrelated: bool,
 }
 
-/// A backup that is the proposed state, or that its cluster was restored from, is left out.
+/// Compares each usable backup with the proposed state. Skips a backup that is itself that state,
+/// or from which the state's cluster was restored.
 pub(crate) fn compare_backups_with(
     inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
@@ -59,6 +61,8 @@ pub(crate) fn compare_backups_with(
     Ok(comparisons)
 }
 
+/// Finds the writes that only `backup` or only the proposed state has, and the differences at the
+/// revisions that both have.
 fn compare_backup(
     inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
@@ -82,14 +86,14 @@ fn compare_backup(
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
     // damage in this backup's db.
     let db_loss_check =
-        proposal.loss_checks_of(backup).find(|loss_check| is_about_main_db_of_input(loss_check));
-    let mut difference_at_shared_revisions = None;
+        proposal.loss_checks_of(backup).find(|loss_check| is_about_main_db(loss_check));
+    let mut shared_difference = None;
     let mut may_have_other_history = false;
     if let Some(loss_check) = db_loss_check
         && reports_loss_or_damage(loss_check)
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
-        difference_at_shared_revisions = difference.map(|difference| Differing {
+        shared_difference = difference.map(|difference| Differing {
             one: proposed_input,
             other: backup,
             difference,
@@ -102,7 +106,7 @@ fn compare_backup(
         reference: proposed_input,
         ahead: writes_only_in_backup,
         behind: writes_since_backup,
-        differing: difference_at_shared_revisions,
+        differing: shared_difference,
         may_be_unrelated: may_have_other_history,
     })
 }

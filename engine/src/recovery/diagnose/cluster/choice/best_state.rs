@@ -1,4 +1,4 @@
-//! The best state as data: what it is made of, and what it has of each input.
+//! The public description of the best state: what it is made of, and what it has of each input.
 
 use serde::Serialize;
 
@@ -31,7 +31,7 @@ pub enum RecoveryRule {
 }
 
 impl RecoveryRule {
-    /// The name of this rule in the JSON.
+    /// Returns the name of this rule in the JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NewestMember => "newest-member",
@@ -57,7 +57,7 @@ impl Serialize for RecoveryRule {
 pub struct Recovery {
     /// The rule that proposed it.
     pub rule: RecoveryRule,
-    /// The input whose db it begins with; for joined copies, the newest of them.
+    /// The input whose db the state is built on. For joined copies, this is the newest of them.
     pub base: String,
     /// The other inputs whose logs continue it, in order.
     pub logs: Vec<String>,
@@ -84,8 +84,8 @@ pub struct Recovery {
     pub taken: Vec<Taken>,
     /// Number of its records that every db had lost, and the logs gave.
     pub records_from_logs: u64,
-    /// What it lacks because no input has an intact copy. With any of these, the cluster may never
-    /// have had this state.
+    /// The data that it lacks because no input has an intact copy. If there is any, the cluster may
+    /// never have had this state.
     #[serde(serialize_with = "finding::alone")]
     pub holes: Vec<Finding>,
     /// What else it loses or cannot vouch for: keys of the v2 API, the writes of a WAL that is
@@ -97,16 +97,17 @@ pub struct Recovery {
     pub doubtful_keys: Vec<KeyName>,
     /// The writes that an input holds and the state lacks.
     pub left_out: Vec<LeftOut>,
-    /// A line for each part of each input. It has those of `left_out`, and also the parts of which
-    /// nothing is known.
+    /// One line for each db, WAL or other file of the inputs, which says whether the state has its
+    /// writes. This includes the files of `left_out`, and those of which nothing is known.
     pub ledger: Vec<LedgerLine>,
     /// The voters with their names and peer URLs, as `name=url,…`.
     pub initial_cluster: String,
     /// The highest revision that any input shows.
     pub highest_revision: i64,
-    /// A bump that leaves every revision behind that a client may have seen.
+    /// The amount by which to raise the revision, so that it exceeds every revision that a client
+    /// may have seen.
     pub bump_revision: u64,
-    /// The most bytes that its db needs without the history.
+    /// An upper bound for the size of its db without the history, in bytes.
     pub db_bytes: u64,
     /// The quota that it was compared with.
     pub quota_bytes: u64,
@@ -172,7 +173,7 @@ pub struct Choice {
     pub revision: i64,
     /// Number of its live keys.
     pub keys: Option<u64>,
-    /// What it has of all inputs, and what it would lose.
+    /// One line for each file of the inputs, which says whether this state has its writes.
     pub ledger: Vec<LedgerLine>,
     /// The input with its db.
     #[serde(skip)]

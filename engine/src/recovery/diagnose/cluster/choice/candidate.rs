@@ -1,4 +1,4 @@
-//! Builds a state: a db, and each log that continues it.
+//! Builds a state that could be recovered, from a db and the WALs that continue it.
 
 use std::{cmp::Reverse, path::Path};
 
@@ -36,15 +36,18 @@ pub(crate) struct RecoveryCandidate {
     /// The WALs that were applied to another db than their own, in order.
     pub wals_of_other_inputs: Vec<AppliedWal>,
     /// Whether they continue the WAL of `db_input`, rather than its db file.
-    pub replays_wal_of_db_input_first: bool,
+    pub replays_own_wal_first: bool,
     /// `None` if the state is that of `db_input` as it was examined.
     pub rebuilt_state: Option<RebuiltState>,
     pub applied_entry_count: u64,
     /// What the first WAL continues, if a restore created it.
     pub restore_origin: Option<InferredRestore>,
+    /// The damage in the input that this state does not have.
     pub repaired_damage: Vec<Finding>,
+    /// The known or suspected damage that this state still has.
     pub remaining_damage: Vec<Finding>,
-    /// Set if it is joined from several copies. `db_input` then only stands for it.
+    /// Set if it is joined from several copies. `db_input` is then only the input under whose path
+    /// and ids it is reported.
     pub merged_copies_report: Option<JoinReport>,
 }
 
@@ -66,11 +69,12 @@ const DB_DAMAGE_CODES: [Code; 7] = [
 ];
 
 impl RecoveryCandidate {
+    /// Takes the state of `input` as it was examined, without any repair.
     pub fn from_unchanged_input(inputs: &RecoveryInputs<'_>, input: InputIndex) -> Self {
         Self {
             db_input: input,
             wals_of_other_inputs: Vec::new(),
-            replays_wal_of_db_input_first: false,
+            replays_own_wal_first: false,
             rebuilt_state: None,
             applied_entry_count: inputs
                 .opened(input)
@@ -87,10 +91,12 @@ impl RecoveryCandidate {
         self.wals_of_other_inputs.iter().map(|log| log.input_index)
     }
 
+    /// Returns the input whose WAL was applied last, or `db_input` if no other WAL was applied.
     pub fn input_with_last_entry(&self) -> InputIndex {
         self.wal_inputs().next_back().unwrap_or(self.db_input)
     }
 
+    /// Returns the rule that describes how this state was built.
     pub fn classify_by_origin(&self, inputs: &RecoveryInputs<'_>) -> RecoveryRule {
         let is_member = self.opened(inputs).is_some_and(|opened| {
             let is_data_dir = opened.located().member.is_some();
@@ -113,13 +119,14 @@ impl RecoveryCandidate {
         }
     }
 
-    /// Returns `None` if no other input's WAL was applied to the db.
+    /// Returns the input with the db and the one whose WAL was applied last, or `None` if no other
+    /// input's WAL was applied to the db.
     pub fn db_and_last_wal(&self) -> Option<Pair> {
         let last_wal_input = self.wal_inputs().next_back()?;
         Some(Pair {
             wal_input: last_wal_input,
             db_input: self.db_input,
-            applies_own_wal_first: self.replays_wal_of_db_input_first,
+            applies_own_wal_first: self.replays_own_wal_first,
         })
     }
 
@@ -192,7 +199,8 @@ impl RecoveryCandidate {
         Ok(candidate)
     }
 
-    /// Returns `None` if the WAL does not continue the db, or if the db is known to be wrong.
+    /// Applies the WAL of one input to the db of another. Returns `None` if the WAL does not
+    /// continue the db, or if the db is known to be wrong.
     pub fn from_db_and_other_wal(
         inputs: &RecoveryInputs<'_>,
         db_and_wal: Pair,
@@ -221,8 +229,8 @@ impl RecoveryCandidate {
         db_without_own_wal.adopt_wal_replay(inputs, wal_input, replayed)
     }
 
-    /// The member of `wal_input` was created by a snapshot restore. Finds the restored backup among
-    /// the `inputs`, and applies the member's WAL to it. Backups with equal contents count as one.
+    /// Finds the backup from which the member of `wal_input` was restored, and applies the member's
+    /// WAL to it. Backups with equal contents count as one.
     ///
     /// The inner error says why the backup or the revision bump cannot be determined. Returns
     /// `None` if there is no backup, or if the WAL cannot be applied.
@@ -265,7 +273,8 @@ impl RecoveryCandidate {
         self.restore_origin.is_some_and(|origin| origin.is_proven)
     }
 
-    /// Returns a new candidate. `input` is a member with a WAL, or a continuous archive.
+    /// Returns a new candidate that continues this one with the entries of `input`, which is a
+    /// member with a WAL, or a continuous archive.
     ///
     /// Returns `None` if its entries do not continue this state, if this state already ends in that
     /// input, or if this state's own db and WAL disagree.
@@ -284,7 +293,7 @@ impl RecoveryCandidate {
 
         let ends_with_own_wal = self.wals_of_other_inputs.is_empty() && facts.is_data_dir();
         let mut extended = self.clone_without_rebuilt_db();
-        extended.replays_wal_of_db_input_first |= ends_with_own_wal;
+        extended.replays_own_wal_first |= ends_with_own_wal;
 
         match wal_dir_of(inputs, input) {
             Some(wal_dir) => {
@@ -295,10 +304,11 @@ impl RecoveryCandidate {
                 )?;
                 extended.adopt_wal_replay(inputs, input, replayed)
             }
-            None => extended.apply_entries_if_continuous_archive(inputs, input, opened, state),
+            None => extended.apply_archived_entries(inputs, input, opened, state),
         }
     }
 
+    /// Copies the record of how the state was built, but neither its data nor the report of a join.
     fn clone_without_rebuilt_db(&self) -> Self {
         Self {
             rebuilt_state: None,
@@ -310,7 +320,10 @@ impl RecoveryCandidate {
         }
     }
 
-    fn apply_entries_if_continuous_archive(
+    /// Applies the entries of the continuous archive `archive_input` to a copy of `db_before`, and
+    /// makes the result this candidate's state. Returns `None` if the input is no such archive, or
+    /// if its entries cannot be applied.
+    fn apply_archived_entries(
         mut self,
         inputs: &RecoveryInputs<'_>,
         archive_input: InputIndex,
@@ -351,8 +364,8 @@ impl RecoveryCandidate {
         Ok(Some(self))
     }
 
-    /// `replayed` is the result of replaying the WAL of `wal_input` on this candidate's db. Makes
-    /// it the candidate's state.
+    /// Makes `replayed` the state of this candidate. It must be the result of replaying the WAL of
+    /// `wal_input` on the candidate's db.
     ///
     /// Returns `None` if the replay did not start from that db, applied nothing, or stopped before
     /// the end of the WAL.
@@ -377,8 +390,8 @@ impl RecoveryCandidate {
             return Ok(None);
         }
 
-        let damage_that_lost_entries = replay.broken.as_ref().filter(|damage| !damage.bridged);
-        let last_intact_index = damage_that_lost_entries.map(|damage| damage.good_to);
+        let lossy_damage = replay.broken.as_ref().filter(|damage| !damage.bridged);
+        let last_intact_index = lossy_damage.map(|damage| damage.good_to);
         let verdict = if last_intact_index.is_some() {
             Verdict::RecoverableWithLoss
         } else {
@@ -386,7 +399,7 @@ impl RecoveryCandidate {
         };
         let replay_borrowed_wal = Way::LogOf {
             wal_dir: wal_dir.to_owned(),
-            after_own: self.replays_wal_of_db_input_first,
+            after_own: self.replays_own_wal_first,
             to: last_intact_index,
         };
         let diagnosis = Diagnosis {
@@ -396,7 +409,7 @@ impl RecoveryCandidate {
         };
 
         // The result is the state of the WAL's member, but commands reach it by the db's path.
-        let wal_member_with_borrowed_db = Facts {
+        let facts = Facts {
             path: db_facts.path.clone(),
             given_wal_dir: db_facts.given_wal_dir.clone(),
             state: Some(summarize_rebuilt_db(&replayed, inputs)?),
@@ -405,16 +418,14 @@ impl RecoveryCandidate {
 
         self.applied_entry_count += replay.applied;
         self.wals_of_other_inputs.extend(AppliedWal::from_last_replay(wal_input, &replayed));
-        self.rebuilt_state =
-            Some(RebuiltState { opened: replayed, facts: wal_member_with_borrowed_db });
+        self.rebuilt_state = Some(RebuiltState { opened: replayed, facts });
 
         Ok(Some(self))
     }
 }
 
 pub(super) fn diagnosis_of_rebuilt_db(verdict: Verdict, findings: Vec<Finding>) -> Diagnosis {
-    let default_recovery_method = Way::Plain;
-    Diagnosis { verdict, findings, ways: vec![default_recovery_method] }
+    Diagnosis { verdict, findings, ways: vec![Way::Plain] }
 }
 
 /// Returns `None` if `input` is no member.
@@ -422,6 +433,7 @@ fn wal_dir_of<'i>(inputs: &RecoveryInputs<'i>, input: InputIndex) -> Option<&'i 
     Some(&inputs.opened(input)?.member_files()?.wal_dir)
 }
 
+/// Collects the facts about a db that was built in memory, and counts its live keys.
 fn summarize_rebuilt_db(
     opened: &Opened,
     inputs: &RecoveryInputs<'_>,
@@ -465,6 +477,8 @@ fn find_restored_backup<'f, 'i>(
     })
 }
 
+/// Returns the usable backups, the highest consistent index first. Of several with the same
+/// revision and keys, only the first is kept.
 fn distinct_backups_newest_first<'f, 'i>(
     inputs: &'f RecoveryInputs<'i>,
 ) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
@@ -478,7 +492,7 @@ fn distinct_backups_newest_first<'f, 'i>(
     for backup in backups {
         let mut is_duplicate = false;
         for kept in &distinct_backups {
-            is_duplicate |= have_same_revision_and_keys(kept.opened, backup.opened, inputs)?;
+            is_duplicate |= have_same_data(kept.opened, backup.opened, inputs)?;
         }
         if !is_duplicate {
             distinct_backups.push(backup);
@@ -488,7 +502,7 @@ fn distinct_backups_newest_first<'f, 'i>(
     Ok(distinct_backups)
 }
 
-fn have_same_revision_and_keys(
+fn have_same_data(
     a: &Opened,
     b: &Opened,
     inputs: &RecoveryInputs<'_>,

@@ -28,11 +28,13 @@ use crate::{
     recovery::ledger::LedgerLine,
 };
 
+/// The state that was chosen for the recovery, or else the alternatives, with the comparisons that
+/// led there.
 pub(crate) struct RecoveryDecision {
     /// `None` if no state would be right.
     pub chosen: Option<RecoveryProposal>,
     /// A newer state with missing data, unless the caller has asked for that.
-    pub newer_state_with_missing_data: Option<RecoveryProposal>,
+    pub newer_partial_state: Option<RecoveryProposal>,
     /// Without a chosen state: those among which the user must choose.
     pub recoveries_to_choose_from: Vec<Choice>,
     /// The comparison of the WALs. If a state is chosen, it only covers the history of that state.
@@ -41,9 +43,10 @@ pub(crate) struct RecoveryDecision {
     pub log_overlaps: Vec<LogOverlap>,
     /// The comparison of the members' dbs before any repair.
     pub dirs_grouped_by_data: Contents,
+    /// Set if members hold different data after the same entries.
     pub divergence: Option<DataDivergence>,
     pub backup_comparisons: Vec<FileStanding>,
-    /// The chosen state has all their writes nevertheless.
+    /// The data dirs with another raft history. The chosen state has all their writes nevertheless.
     pub dirs_of_other_histories: Vec<InputIndex>,
     /// Set if nothing can be chosen until the user says how the cluster was restored.
     pub blocking_ambiguous_restore: Option<AmbiguousRestore>,
@@ -59,18 +62,10 @@ pub(crate) fn choose_best_state(
 ) -> Result<RecoveryDecision, AgainstError> {
     let repaired_members = RepairedMembers::repair_from_wals(inputs)?;
     let MemberComparison { survey, baseline, divergence, inputs_with_wrong_data } =
-        compare_members_after_repair_from_wals(
-            inputs,
-            &repaired_members,
-            &data_groups,
-            divergence,
-        )?;
+        compare_repaired_members(inputs, &repaired_members, &data_groups, divergence)?;
 
     let RecoveryProposalSearch {
-        mut proposals,
-        mut newer_state_with_missing_data,
-        ambiguous_restore,
-        ..
+        mut proposals, mut newer_partial_state, ambiguous_restore, ..
     } = RecoveryProposalSearch::run(
         inputs,
         &survey,
@@ -80,7 +75,7 @@ pub(crate) fn choose_best_state(
         &inputs_with_wrong_data,
     )?;
     if inputs.settings.prefers_salvage
-        && let Some(requested_salvage) = newer_state_with_missing_data.take()
+        && let Some(requested_salvage) = newer_partial_state.take()
     {
         proposals = vec![requested_salvage];
     }
@@ -95,7 +90,7 @@ pub(crate) fn choose_best_state(
     let is_contradictory = !survey.has_single_history() || baseline.is_undecided;
     let mut decision = RecoveryDecision {
         chosen: None,
-        newer_state_with_missing_data,
+        newer_partial_state,
         recoveries_to_choose_from: Vec::new(),
         survey,
         log_overlaps: baseline.overlaps.clone(),
@@ -132,7 +127,9 @@ struct MemberComparison {
     inputs_with_wrong_data: Vec<InputIndex>,
 }
 
-fn compare_members_after_repair_from_wals(
+/// Compares the members with the repairs from their own WALs in place, and determines which of them
+/// hold wrong data. If the preferred member is among those, prefers another one.
+fn compare_repaired_members(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
     dirs_grouped_before_repair: &Contents,
@@ -150,9 +147,9 @@ fn compare_members_after_repair_from_wals(
         dirs_grouped_after_repair,
     );
 
-    let do_separate_histories_explain_differences = !survey.has_single_history();
-    let divergence =
-        if do_separate_histories_explain_differences { None } else { divergence_before_repair };
+    // Members of different raft histories are expected to hold different data.
+    let has_several_histories = !survey.has_single_history();
+    let divergence = if has_several_histories { None } else { divergence_before_repair };
     let mut inputs_with_wrong_data = match &divergence {
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),
@@ -173,13 +170,13 @@ fn compare_members_after_repair_from_wals(
 }
 
 struct ShortlistEntry<'p> {
-    /// Among all proposals.
+    /// The position of the proposal among all proposals.
     position: usize,
     proposal: &'p RecoveryProposal,
 }
 
-/// Drops a proposal if another does at least as well at keeping the writes of every input. Of two
-/// equally good ones, the newer stays.
+/// Returns the proposals that are worth choosing from, the newest first. Drops a proposal if
+/// another loses no more writes of any input. Of two equally good ones, the newer stays.
 fn shortlist_newest_first<'p>(
     inputs: &RecoveryInputs<'_>,
     proposals: &'p [RecoveryProposal],
@@ -219,8 +216,9 @@ fn shortlist_newest_first<'p>(
     shortlist
 }
 
-/// The report compares each backup with one state. That is the members' state if no state wins, or
-/// if a backup that continues it does, so that the report shows what the backup adds.
+/// Selects the state with which the report compares each backup. That is usually the winner. It is
+/// the members' state if no state wins, or if a backup that continues it does, so that the report
+/// shows what the backup adds.
 fn reference_for_backups<'p>(
     inputs: &RecoveryInputs<'_>,
     proposals_likeliest_first: &'p [RecoveryProposal],
@@ -233,11 +231,9 @@ fn reference_for_backups<'p>(
         let Some(winner) = winner else { return Some(member_state) };
 
         let has_backup_won = !winner.proposal.candidate.is_member_with_data(inputs);
-        let has_any_input_diverged_from_member =
-            member_state.possible_losses().any(LedgerLine::has_diverged);
-        let should_show_what_backup_adds_to_member =
-            has_backup_won && !has_any_input_diverged_from_member;
-        if should_show_what_backup_adds_to_member {
+        let has_diverged_input = member_state.possible_losses().any(LedgerLine::has_diverged);
+        let backup_continues_member = has_backup_won && !has_diverged_input;
+        if backup_continues_member {
             return Some(member_state);
         }
     }
@@ -245,15 +241,13 @@ fn reference_for_backups<'p>(
     winner.or(shortlist.first()).map(|entry| entry.proposal)
 }
 
+/// Whether `proposal` may be chosen without the user, although the members hold different data.
+///
 /// Having the writes of all others is not enough, because a member that has applied entries twice
 /// has them too. If a quorum or the WAL shows who is wrong, the search has already skipped
 /// [`DataDivergence::inputs_excluded_from_recovery`].
-fn can_choose_automatically_despite_divergence(
-    proposal: &RecoveryProposal,
-    divergence: &DataDivergence,
-) -> bool {
-    let does_quorum_or_wal_settle_divergence =
-        divergence.evidence() != DivergenceEvidence::CorrectDataUnknown;
+fn is_trusted_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDivergence) -> bool {
+    let is_right_data_known = divergence.evidence() != DivergenceEvidence::CorrectDataUnknown;
     let is_repaired = proposal.candidate.merged_copies_report.is_some()
         || !proposal.candidate.repaired_damage.is_empty();
     // Disk damage does not hit two members in the same way.
@@ -262,37 +256,43 @@ fn can_choose_automatically_despite_divergence(
 
     let is_fully_repaired = || is_repaired && proposal.is_complete_and_intact();
     let looks_like_random_damage = || divergence.may_be_damage() && does_every_member_differ;
-    does_quorum_or_wal_settle_divergence || is_fully_repaired() || looks_like_random_damage()
+    is_right_data_known || is_fully_repaired() || looks_like_random_damage()
 }
 
 impl RecoveryDecision {
-    pub(super) fn inputs_grouped_by_equal_data(&self) -> &Contents {
+    /// Returns the groups of inputs with equal data. Backups are only included if there is a
+    /// divergence.
+    pub(super) fn data_groups(&self) -> &Contents {
         let groups_including_snapshots =
             self.divergence.as_ref().map(|divergence| &divergence.inputs_grouped_by_data);
         groups_including_snapshots.unwrap_or(&self.dirs_grouped_by_data)
     }
 
+    /// Whether `proposal` may be chosen without the user. It must have the writes of all other
+    /// histories, its data must be trusted, and it must not be proven to lose writes that another
+    /// state on the `shortlist` keeps.
     fn can_choose(
         &self,
         inputs: &RecoveryInputs<'_>,
         proposal: &RecoveryProposal,
         shortlist: &[ShortlistEntry<'_>],
     ) -> bool {
-        let keeps_writes_of_other_raft_logs = self.survey.has_single_history()
+        let covers_other_histories = self.survey.has_single_history()
             || dirs_of_other_histories(inputs, &self.survey, proposal)
                 .into_iter()
                 .all(|dir| proposal.has_all_writes_of(dir));
-        let is_data_trusted = self.divergence.as_ref().is_none_or(|divergence| {
-            can_choose_automatically_despite_divergence(proposal, divergence)
-        });
+        let is_data_trusted = self
+            .divergence
+            .as_ref()
+            .is_none_or(|divergence| is_trusted_despite_divergence(proposal, divergence));
 
         self.blocking_ambiguous_restore.is_none()
-            && keeps_writes_of_other_raft_logs
+            && covers_other_histories
             && is_data_trusted
             && !shortlist.iter().any(|other| proposal.loses_writes_kept_by(other.proposal))
     }
 
-    /// Also compares each WAL of the same history with the chosen state.
+    /// Records `proposal` as the chosen state, and compares each WAL of the same history with it.
     fn set_chosen(
         &mut self,
         inputs: &RecoveryInputs<'_>,
@@ -314,15 +314,15 @@ impl RecoveryDecision {
         self.chosen = Some(proposal);
     }
 
+    /// Offers the states on the `shortlist` to the user. Offers none if the user must first say
+    /// from which backup, or with which bump, the cluster was restored.
     fn leave_choice_to_user(
         &mut self,
         inputs: &RecoveryInputs<'_>,
         shortlist: &[ShortlistEntry<'_>],
         is_contradictory: bool,
     ) {
-        let must_user_first_identify_restored_backup_or_bump =
-            self.blocking_ambiguous_restore.is_some();
-        if must_user_first_identify_restored_backup_or_bump {
+        if self.blocking_ambiguous_restore.is_some() {
             return;
         }
 
@@ -337,13 +337,14 @@ impl RecoveryDecision {
         }
     }
 
-    /// The offered recoveries may have diverged, although the WALs alone show only one history.
+    /// Replaces the survey by one with several histories if the ledgers show that the offered
+    /// states have diverged. That is possible although the WALs alone show only one history.
     fn split_diverged_histories(&mut self, inputs: &RecoveryInputs<'_>) {
-        let do_dbs_differ_despite_same_raft_log = self
+        let share_raft_log = self
             .divergence
             .as_ref()
             .is_some_and(|divergence| divergence.do_differing_dirs_share_wal_entries);
-        if !do_dbs_differ_despite_same_raft_log
+        if !share_raft_log
             && let Some(histories) =
                 find_diverged_histories(inputs, &self.recoveries_to_choose_from)
         {
@@ -354,8 +355,8 @@ impl RecoveryDecision {
     }
 }
 
-/// A choice names the inputs to pass for it: those that it is built from, and those of its history
-/// of which no other choice has more.
+/// Describes `proposal` as one of the user's choices. It names the inputs to pass for it: those
+/// that it is built from, and those of its history of which no other choice has more.
 fn describe_choice(
     inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
@@ -367,12 +368,12 @@ fn describe_choice(
     let inputs_for_recover_command = Vec::from_iter(inputs.indexes().filter(|&input| {
         let is_source = input == candidate.db_input || input == candidate.input_with_last_entry();
         let has_diverged = proposal.possible_losses_of(input).any(LedgerLine::has_diverged);
-        let no_other_choice_keeps_more_of_input = || {
+        let keeps_most_of_input = || {
             shortlist
                 .iter()
                 .all(|other| proposal.loss_score(input) <= other.proposal.loss_score(input))
         };
-        is_source || (!has_diverged && no_other_choice_keeps_more_of_input())
+        is_source || (!has_diverged && keeps_most_of_input())
     }));
 
     Some(Choice {

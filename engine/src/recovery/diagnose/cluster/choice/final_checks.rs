@@ -1,12 +1,12 @@
 //! Turns the best state and its ledger into a recovery.
 //!
-//! Which bump leaves every revision behind? Does the state fit the quota? Is it a store with data?
-//! The verdict and every sentence about loss come from here.
+//! This chooses the revision bump, and checks that the state has data and fits the quota. The
+//! verdict and every sentence about loss are based on the result.
 
 use super::{
     best_state::{Choice, LeftOut, Recovery},
     choose::RecoveryDecision,
-    proposal::{RecoveryProposal, is_about_main_db_of_input},
+    proposal::{RecoveryProposal, is_about_main_db},
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
@@ -28,7 +28,7 @@ use crate::{
     recovery::start_command::DEFAULT_QUOTA,
 };
 
-/// What an earlier bump may have been, if nothing shows it.
+/// The size that is assumed for an earlier revision bump, if no input shows it.
 const ALLOWANCE_FOR_UNKNOWN_BUMP: u64 = 1000 * REVISION_BUMP_UNIT;
 /// Fewer unexplained revisions in transaction conditions do not suggest a wrong backup.
 const MIN_SUSPICIOUS_MISMATCHES: usize = 3;
@@ -46,7 +46,7 @@ pub(crate) enum RecoveryObstacle {
     NoKeysWritten,
 }
 
-/// The result of the check.
+/// A [`RecoveryDecision`] after the final checks, with the facts that the advice is based on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CheckedRecoveryDecision {
     /// `None` if no state was chosen, or there is an obstacle.
@@ -100,14 +100,14 @@ fn predict_start_in_cluster(
         .for_input(input)?
         .predict_server_start(inputs.settings.release, findings)?;
 
-    let data_groups = decision.inputs_grouped_by_equal_data();
+    let data_groups = decision.data_groups();
     if data_groups.do_inputs_hold_different_data() && data_groups.is_in_any_group(input) {
         let reason = "this member's data differs from that of other members";
         let is_correct_group_known = data_groups.inputs_with_correct_data().is_some();
         if !is_correct_group_known {
-            prediction.downgrade_if_predicted_to_start(StartOutcome::Unknown, reason);
+            prediction.mark_unsafe(StartOutcome::Unknown, reason);
         } else if data_groups.is_known_to_hold_wrong_data(input) {
-            prediction.downgrade_if_predicted_to_start(StartOutcome::WrongData, reason);
+            prediction.mark_unsafe(StartOutcome::WrongData, reason);
         }
     }
 
@@ -115,7 +115,7 @@ fn predict_start_in_cluster(
     let has_lost_entries_or_votes = member_log.is_some_and(Standing::has_lost_raft_state);
     if has_lost_entries_or_votes || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
-        prediction.downgrade_if_predicted_to_start(StartOutcome::Unknown, reason);
+        prediction.mark_unsafe(StartOutcome::Unknown, reason);
     }
 
     Some(prediction)
@@ -129,19 +129,18 @@ pub(crate) fn assess_recovery_decision(
 ) -> Result<CheckedRecoveryDecision, AgainstError> {
     let has_single_history = decision.survey.has_single_history();
     // Members of different raft histories are expected to hold different data.
-    let data_divergence_within_one_history =
-        if has_single_history { decision.divergence.clone() } else { None };
+    let divergence = if has_single_history { decision.divergence.clone() } else { None };
     let mut checked = CheckedRecoveryDecision {
         obstacle: find_obstacle_in_inputs(inputs, decision),
         recoveries_to_choose_from: decision.recoveries_to_choose_from.clone(),
         dirs_of_other_histories: decision.dirs_of_other_histories.clone(),
-        divergence: data_divergence_within_one_history,
+        divergence,
         ..CheckedRecoveryDecision::default()
     };
 
     let may_offer_salvage = checked.obstacle.is_none() && has_single_history;
     if may_offer_salvage
-        && let Some(salvage) = &decision.newer_state_with_missing_data
+        && let Some(salvage) = &decision.newer_partial_state
         && let Some(state) = salvage.candidate.state_facts(inputs)
     {
         checked.newer_recovery_with_missing_data = Some(describe_recovery(inputs, salvage, state)?);
@@ -166,6 +165,8 @@ pub(crate) fn assess_recovery_decision(
     Ok(checked)
 }
 
+/// Finds an obstacle that does not depend on the chosen state: an unreadable input, or a restore
+/// whose backup or bump is unknown.
 fn find_obstacle_in_inputs(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
@@ -180,7 +181,8 @@ fn find_obstacle_in_inputs(
         .map(|restore| RecoveryObstacle::AmbiguousRestore(restore.wal_input, restore.cause))
 }
 
-/// The recovery is withheld if there is an obstacle.
+/// Adds the description of the `chosen` state to `checked`. The recovery itself is withheld if
+/// there is an obstacle, which may also be found in the state.
 fn add_chosen_recovery(
     checked: &mut CheckedRecoveryDecision,
     inputs: &RecoveryInputs<'_>,
@@ -246,6 +248,8 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
     missing_ranges
 }
 
+/// Gives the divergence as the cause of the losses from dbs that differ from the recovered one.
+///
 /// The ledger's reason for missing writes comes from comparing only two inputs. For diverged
 /// members it wrongly suspects a restore, or takes the higher revision for the newer one. Reasons
 /// that point to damage are kept.
@@ -262,14 +266,15 @@ fn attribute_losses_to_divergence(
             .difference_between(recovered_db_input, loss.input_index)
             .is_some();
         let is_damage_a_likelier_cause = loss.cause.suggests_damage_in_recovered_data();
-        if is_about_main_db_of_input(loss) && has_diverged && !is_damage_a_likelier_cause {
+        if is_about_main_db(loss) && has_diverged && !is_damage_a_likelier_cause {
             loss.blame_divergence();
         }
     }
 }
 
-/// For a report without a chosen state: each range of entries that one member's WAL has and another
-/// input lacks, with the keys that these entries would change in that other input.
+/// Returns each range of entries that one member's WAL has and another input lacks, with the keys
+/// that these entries would change in that other input. This is for a report without a chosen
+/// state.
 fn entries_only_in_one_wal(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
@@ -281,13 +286,10 @@ fn entries_only_in_one_wal(
             continue;
         };
 
-        let live_keys_of_lacking_input = view_live_keys(inputs, lacking_input)?;
-        let writes_that_would_change_keys = Held::from_wal_entries(
-            &raft_files.log(),
-            range.from..=range.to,
-            live_keys_of_lacking_input.as_ref(),
-        )?;
-        if let Some(missing_writes) = writes_that_would_change_keys {
+        let live_keys = view_live_keys(inputs, lacking_input)?;
+        let effective_writes =
+            Held::from_wal_entries(&raft_files.log(), range.from..=range.to, live_keys.as_ref())?;
+        if let Some(missing_writes) = effective_writes {
             unshared_ranges.push((range, missing_writes));
         }
     }
@@ -295,6 +297,7 @@ fn entries_only_in_one_wal(
     Ok(unshared_ranges)
 }
 
+/// Returns the keys of `input` at its latest revision, or `None` if its db is unreadable.
 fn view_live_keys<'i>(
     inputs: &RecoveryInputs<'i>,
     input: InputIndex,
@@ -320,12 +323,12 @@ fn describe_recovery(
     let repaired_or_avoided_damage =
         [candidate.repaired_damage.as_slice(), &inputs.lost_write_findings].concat();
     let mut remaining_damage = candidate.remaining_damage.clone();
-    remaining_damage.extend(candidate.restore_origin.and_then(check_for_wrong_backup_or_bump));
+    remaining_damage.extend(candidate.restore_origin.and_then(check_restore_origin));
 
     let mut recovery = Recovery {
         taken: join_report.contributions,
         records_from_logs: join_report.records_only_in_wal,
-        holes: [join_report.missing_data, holes_of_base(inputs, proposal)].concat(),
+        holes: [join_report.missing_data, recorded_data_gaps(inputs, proposal)].concat(),
         doubtful_keys: join_report.unverified_keys,
         rule: candidate.classify_by_origin(inputs),
         base: inputs.display_path(candidate.db_input),
@@ -356,25 +359,26 @@ fn describe_recovery(
     Ok(recovery)
 }
 
-/// What the db that `proposal` begins with is marked as lacking.
-fn holes_of_base(inputs: &RecoveryInputs<'_>, proposal: &RecoveryProposal) -> Vec<Finding> {
+/// Reports the data that the db of `proposal` is marked as lacking, because an earlier salvage or a
+/// redaction wrote that db.
+fn recorded_data_gaps(inputs: &RecoveryInputs<'_>, proposal: &RecoveryProposal) -> Vec<Finding> {
     let candidate = &proposal.candidate;
-    let Some(base) = inputs.opened(candidate.db_input) else { return Vec::new() };
+    let Some(opened) = inputs.opened(candidate.db_input) else { return Vec::new() };
     let path = inputs.display_path(candidate.db_input);
 
     // A join reports its own holes, and a cluster that was restored from the db has accepted them.
     let are_gaps_settled =
         candidate.merged_copies_report.is_some() || candidate.restore_origin.is_some();
-    let gaps = base.salvage_record().filter(|_| !are_gaps_settled);
-    let redaction = base.is_redacted().then(|| redacted::finding(Severity::Damage, &path));
+    let gaps = opened.salvage_record().filter(|_| !are_gaps_settled);
+    let redaction = opened.is_redacted().then(|| redacted::finding(Severity::Damage, &path));
     gaps.map(|record| record.finding(Severity::Damage, &path))
         .into_iter()
         .chain(redaction)
         .collect()
 }
 
-/// The bump passes the highest revision of any input. It is much larger if that revision is
-/// unknown.
+/// Chooses a bump that raises `recovered_revision` above the highest revision of any input. It is
+/// much larger if that revision is unknown.
 fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) -> u64 {
     let mut gap_to_highest_revision =
         proposal.loss_report.highest_revision.abs_diff(recovered_revision);
@@ -389,7 +393,7 @@ fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) ->
 
 /// Returns a finding if the WAL of a restored cluster seems to have been replayed on the wrong
 /// backup, or with the wrong `--bump-revision`. The user may have specified both.
-fn check_for_wrong_backup_or_bump(origin: InferredRestore) -> Option<Finding> {
+fn check_restore_origin(origin: InferredRestore) -> Option<Finding> {
     if let Some(bump) = origin.bump_shown_by_wal {
         let message = format!(
             "the transaction conditions in the WAL suggest a revision bump of {bump} instead of \

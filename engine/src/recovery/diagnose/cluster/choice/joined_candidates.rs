@@ -32,14 +32,18 @@ use crate::{
 /// Maximum number of keys in one sentence.
 const MAX_LISTED_KEYS: usize = 20;
 
+/// The lower bound for a revision of which nothing is known.
+const NO_MIN_REVISION: i64 = 0;
+
 /// The signs that a member may have had later entries than any of its files.
 const LOST_WAL_END_CODES: [Code; 3] = [Code::NextSegmentMissing, Code::WalBehind, Code::WalMissing];
 
-/// Which inputs count as damaged.
+/// The inputs that count as damaged, and so are a reason to join copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum InputsSuspectedOfDamage {
+    /// Only the inputs for which [`has_damage`] holds.
     VisiblyDamaged,
-    /// Inputs that look intact disagree.
+    /// All inputs, because some that look intact disagree.
     All,
 }
 
@@ -103,11 +107,11 @@ pub(super) fn find_overwritten_values(
 /// Proposes states that are pieced together (joined) from the intact pages and WAL entries of
 /// several copies of the data. Each group of inputs with one history is joined if one of them is
 /// suspected. The remaining groups are skipped once a state lacks nothing.
-pub(super) fn merge_intact_parts_of_damaged_inputs(
+pub(super) fn merge_damaged_inputs(
     inputs: &RecoveryInputs<'_>,
     damage_suspects: InputsSuspectedOfDamage,
 ) -> Result<Vec<RecoveryProposal>, AgainstError> {
-    if !can_piece_inputs_together(inputs)
+    if !can_merge_inputs(inputs)
         || !inputs.facts.iter().any(|input| damage_suspects.includes(input))
     {
         return Ok(Vec::new());
@@ -150,7 +154,7 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
         let Some(representative_copy) = representative_copy else { continue };
 
         for merged_db in history.join(progress)? {
-            proposals.extend(evaluate_db_merged_from_copies(
+            proposals.extend(evaluate_merged_db(
                 inputs,
                 readable_inputs[representative_copy],
                 merged_db,
@@ -161,27 +165,30 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
     Ok(proposals)
 }
 
-fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
+/// Whether a join can be tried. It needs files that no server is writing to, and more than a single
+/// db, unless the user has asked to salvage that db.
+fn can_merge_inputs(inputs: &RecoveryInputs<'_>) -> bool {
     if let [only_input] = inputs.facts.as_slice() {
-        let has_nothing_to_merge_with_db =
-            only_input.is_backup_file || only_input.has(Code::WalMissing);
-        let is_salvage_of_unusable_db_requested =
+        let is_db_alone = only_input.is_backup_file || only_input.has(Code::WalMissing);
+        let wants_salvage =
             inputs.settings.prefers_salvage && only_input.recoverable_state().is_none();
-        if has_nothing_to_merge_with_db && !is_salvage_of_unusable_db_requested {
+        if is_db_alone && !wants_salvage {
             return false;
         }
     }
 
     // A compressed snapshot that was read without its values cannot fill any gap. The caller
     // unpacks it, and asks again.
-    let must_decompress_an_input_first =
+    let is_any_compressed =
         inputs.all_opened().any(|input| input.opened.still_compressed_db().is_some());
     let is_any_running = inputs.facts.iter().any(|input| input.running);
 
-    !must_decompress_an_input_first && !is_any_running
+    !is_any_compressed && !is_any_running
 }
 
-fn evaluate_db_merged_from_copies(
+/// Turns `merged_db` into a proposal. First checks it for the effects of stale pages, which look
+/// intact and so can get into a joined db.
+fn evaluate_merged_db(
     inputs: &RecoveryInputs<'_>,
     representative_input: &InputToMerge<'_>,
     mut merged_db: JoinedDb<'_>,
@@ -191,11 +198,11 @@ fn evaluate_db_merged_from_copies(
 
     let can_check_db_against_wal = !wal_entries.is_empty();
     if !can_check_db_against_wal {
-        candidate.remaining_damage.extend(check_for_outdated_leases_and_users(inputs, &candidate));
+        candidate.remaining_damage.extend(check_stale_root(inputs, &candidate));
     }
-    candidate.remaining_damage.extend(check_merged_db_for_lost_writes(&candidate, &wal_entries)?);
+    candidate.remaining_damage.extend(check_merged_writes(&candidate, &wal_entries)?);
 
-    RecoveryProposal::evaluate_with_merged_wal_entries(inputs, candidate, Some(&wal_entries))
+    RecoveryProposal::evaluate_with_entries(inputs, candidate, Some(&wal_entries))
 }
 
 /// Returns a finding if the leases and users may be outdated in `candidate`, a state that was
@@ -204,19 +211,15 @@ fn evaluate_db_merged_from_copies(
 /// If the db that it is based on has intact pages and yet lacks records (`RevisionGap`,
 /// `Generation`), a page has missed a write. That may be the root page, which holds the leases and
 /// users. An intact input with the same raft index and revision removes this suspicion.
-fn check_for_outdated_leases_and_users(
-    inputs: &RecoveryInputs<'_>,
-    candidate: &RecoveryCandidate,
-) -> Option<Finding> {
+fn check_stale_root(inputs: &RecoveryInputs<'_>, candidate: &RecoveryCandidate) -> Option<Finding> {
     let db_facts = inputs.facts.for_input(candidate.db_input)?;
     let state = candidate.state_facts(inputs)?;
 
-    let may_root_page_have_missed_a_write = lacks_records_despite_intact_pages(db_facts);
-    let is_confirmed_by_intact_input =
-        inputs.facts.iter().filter_map(Facts::recoverable_state).any(|intact| {
-            intact.consistent_index == state.consistent_index && intact.revision == state.revision
-        });
-    if !may_root_page_have_missed_a_write || is_confirmed_by_intact_input {
+    let may_root_be_stale = only_lacks_records(db_facts);
+    let is_confirmed = inputs.facts.iter().filter_map(Facts::recoverable_state).any(|intact| {
+        intact.consistent_index == state.consistent_index && intact.revision == state.revision
+    });
+    if !may_root_be_stale || is_confirmed {
         return None;
     }
 
@@ -235,7 +238,7 @@ fn check_for_outdated_leases_and_users(
 /// The entries are checked against the db, backwards from the last applied one, up to a gap
 /// or a start with `--force-new-cluster`. A candidate with known damage or missing data is not
 /// checked.
-fn check_merged_db_for_lost_writes(
+fn check_merged_writes(
     candidate: &RecoveryCandidate,
     entries: &[EntryRef<'_>],
 ) -> Result<Option<Finding>, mvcc::Error> {
@@ -254,19 +257,19 @@ fn check_merged_db_for_lost_writes(
     let applied_index = facts.state.as_ref().map_or(0, |state| state.consistent_index);
     let force_new_cluster_index = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
     let expected_indexes = force_new_cluster_index..=applied_index;
-    let no_lower_revision_bound = 0;
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes.rev()) {
         let is_gap_in_wal = entry.index != expected_index;
         if is_gap_in_wal {
             break;
         }
-        write_checker.visit(entry, no_lower_revision_bound)?;
+        write_checker.visit(entry, NO_MIN_REVISION)?;
     }
 
     Ok(write_checker.finding())
 }
 
-fn lacks_records_despite_intact_pages(input: &Facts) -> bool {
+/// Whether `input` has a gap in its revisions, and no damage other than missing records.
+fn only_lacks_records(input: &Facts) -> bool {
     let indicates_missing_records =
         |finding: &Finding| matches!(finding.code, Code::RevisionGap | Code::Generation);
     let mut damage = input.findings().iter().filter(|finding| finding.severity == Severity::Damage);
@@ -279,12 +282,14 @@ struct InputToMerge<'i> {
     files: InputFiles<'i>,
 }
 
+/// Opens the db file and the WAL of each input for a join. Skips an input whose files belong to
+/// different histories.
 fn open_inputs_to_merge<'i>(
     inputs: &'i RecoveryInputs<'_>,
 ) -> Result<Vec<InputToMerge<'i>>, AgainstError> {
     let mut inputs_to_merge = Vec::new();
     for OpenedInput { index, facts, opened } in inputs.all_opened() {
-        if has_db_and_wal_of_different_histories(facts) {
+        if has_mixed_histories(facts) {
             continue;
         }
 
@@ -292,9 +297,9 @@ fn open_inputs_to_merge<'i>(
         let db_file = opened.reopen_db_file(options.access)?;
         let archived_wal = opened.read_archived_wal(AppliedEntries::Included, &options)?;
 
-        let db_to_merge = if would_lost_records_pass_as_compacted(facts, opened) {
-            let empty_db = Vec::new();
-            Source::from_bytes(empty_db)
+        let db_to_merge = if has_hidden_record_loss(facts, opened) {
+            // Only the WAL of this input is used.
+            Source::from_bytes(Vec::new())
         } else {
             db_file
         };
@@ -312,8 +317,9 @@ fn open_inputs_to_merge<'i>(
     Ok(inputs_to_merge)
 }
 
-/// If so, only the input's WAL is used.
-fn would_lost_records_pass_as_compacted(facts: &Facts, opened: &Opened) -> bool {
+/// Whether a leaf page of the db has lost all its records, although the pages look intact. A join
+/// would take these records for compacted ones.
+fn has_hidden_record_loss(facts: &Facts, opened: &Opened) -> bool {
     let has_empty_leaf_page =
         opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
     let is_damage_shown_by_wal = facts.db_contradicts_wal();
@@ -322,7 +328,8 @@ fn would_lost_records_pass_as_compacted(facts: &Facts, opened: &Opened) -> bool 
     has_empty_leaf_page && pages_look_intact
 }
 
-fn has_db_and_wal_of_different_histories(input: &Facts) -> bool {
+/// Whether the findings show that the files of `input` do not belong to one raft history.
+fn has_mixed_histories(input: &Facts) -> bool {
     // A restored WAL that has lost its first records looks like one from before the restore.
     let may_wal_damage_explain_it = || input.has(Code::WalDamaged);
     let has_two_states = (input.has_unresolved_db_wal_conflict() || input.has(Code::RestoredDb))
@@ -342,12 +349,13 @@ fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
     }
 }
 
-fn is_beyond_repair_by_merging(code: Code) -> bool {
-    let reports_v2_keys_outside_db = code == Code::V2Data;
-    reports_v2_keys_outside_db || LOST_WAL_END_CODES.contains(&code)
+/// Whether a finding with this code also holds for a joined db. A join restores neither the keys of
+/// the v2 API, which are outside the db, nor the lost end of a WAL.
+fn survives_merge(code: Code) -> bool {
+    code == Code::V2Data || LOST_WAL_END_CODES.contains(&code)
 }
 
-/// The candidate takes its path and ids from `representative_input`.
+/// Turns `merged_db` into a candidate, which takes its path and ids from `representative_input`.
 fn candidate_from_merged_copies(
     inputs: &RecoveryInputs<'_>,
     representative_input: &InputToMerge<'_>,
@@ -367,7 +375,7 @@ fn candidate_from_merged_copies(
     let findings = input_facts
         .findings()
         .iter()
-        .filter(|finding| is_beyond_repair_by_merging(finding.code))
+        .filter(|finding| survives_merge(finding.code))
         .cloned()
         .collect();
     let verdict = if may_lack_last_entries(input_facts) {

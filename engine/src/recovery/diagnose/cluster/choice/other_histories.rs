@@ -11,6 +11,8 @@ use crate::recovery::{
     input_index::{InputIndex, PerInput},
 };
 
+/// Returns the data dirs whose raft history is not that of `proposal`. If the WALs show only one
+/// history, a restore may still separate some dirs from the proposed state.
 pub(super) fn dirs_of_other_histories(
     inputs: &RecoveryInputs<'_>,
     survey: &Survey,
@@ -25,7 +27,9 @@ pub(super) fn dirs_of_other_histories(
     }
 }
 
-/// The dirs whose writes the state has without sharing their raft log.
+/// Returns the dirs whose writes the state has without sharing their raft log. This only counts if
+/// a restore may lie between them: the state comes from a backup, or the same member's log has gone
+/// back.
 fn dirs_separated_by_restore(
     inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
@@ -34,18 +38,18 @@ fn dirs_separated_by_restore(
     let comes_from_backup = proposed.is_backup_file || proposal.candidate.restore_origin.is_some();
 
     select_dirs_with_log(inputs, |input, dir| {
-        let has_raft_log_of_member_gone_back = proposed.member == dir.member
+        let has_log_gone_back = proposed.member == dir.member
             && dir.last_recoverable_entry() > proposed.last_recoverable_entry();
-        let may_restore_lie_between = comes_from_backup || has_raft_log_of_member_gone_back;
-        let has_writes_of_dir_without_its_raft_log =
+        let may_restore_lie_between = comes_from_backup || has_log_gone_back;
+        let has_only_its_writes =
             || !shares_raft_log(proposal, input) && proposal.has_all_writes_of(input);
 
-        may_restore_lie_between
-            && !dir.never_stored_data()
-            && has_writes_of_dir_without_its_raft_log()
+        may_restore_lie_between && !dir.never_stored_data() && has_only_its_writes()
     })
 }
 
+/// Determines which of the `histories` the proposed state belongs to. Returns the dirs of the other
+/// ones, and those whose log has split from that of the state.
 fn dirs_outside_proposed_history(
     inputs: &RecoveryInputs<'_>,
     histories: &[Vec<InputIndex>],
@@ -87,6 +91,7 @@ fn select_dirs_with_log(
     selected
 }
 
+/// Whether the proposed state ends in `input`, or has the same raft log and has not diverged.
 fn shares_raft_log(proposal: &RecoveryProposal, input: InputIndex) -> bool {
     input == proposal.candidate.input_with_last_entry()
         || proposal.loss_checks_of(input).any(|loss_check| {
@@ -134,17 +139,18 @@ pub(super) fn find_diverged_histories(
     Some(Kinship::from_histories(&dirs_by_history, splits))
 }
 
-fn has_diverged_from(recovery_option: &Choice, other_option: &Choice) -> bool {
-    let other_dir = other_option.input_with_last_entry;
-    let mut losses_from_other_dir = recovery_option
+/// Whether the ledger of `choice` shows that the dir in which `other` ends has diverged from it, or
+/// has entries of another raft log that it lacks.
+fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
+    let other_dir = other.input_with_last_entry;
+    let mut losses_from_other_dir = choice
         .ledger
         .iter()
         .filter(|loss_check| loss_check.input_index == other_dir && loss_check.is_possible_loss());
 
     losses_from_other_dir.any(|loss| {
         let loses_wal_entries = loss.entries.is_some();
-        let loses_entries_of_another_raft_log =
-            loses_wal_entries && !loss.shares_raft_log_with_recovered_data();
-        loss.has_diverged() || loses_entries_of_another_raft_log
+        let loses_other_log = loses_wal_entries && !loss.shares_raft_log_with_recovered_data();
+        loss.has_diverged() || loses_other_log
     })
 }

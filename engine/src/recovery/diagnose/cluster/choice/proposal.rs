@@ -1,4 +1,4 @@
-//! A proposed state, as the ledger has judged it.
+//! Checks a candidate against all inputs, and measures how many of their writes it would lose.
 
 use super::candidate::RecoveryCandidate;
 use crate::{
@@ -21,7 +21,7 @@ pub(crate) struct RecoveryProposal {
     pub has_suspected_damage: bool,
 }
 
-/// Higher is newer.
+/// Orders states by revision, and then by applied index. Higher is newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct StateRecency {
     pub revision: i64,
@@ -31,7 +31,9 @@ pub(super) struct StateRecency {
 /// How much a state lacks of one input; lower is better. Scores are compared by the db first.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LossScore {
+    /// The weight of the losses from the input's db or archived timeline.
     main_data: usize,
+    /// The weight of the losses from all its files, including the WAL and unused files.
     all_files: usize,
 }
 
@@ -39,47 +41,46 @@ const POSSIBLE_LOSS_WEIGHT: usize = 1;
 const PROVEN_LOSS_WEIGHT: usize = 2;
 
 impl RecoveryProposal {
-    /// Returns `None` if `candidate` cannot be read, or combines a db and a WAL of different
-    /// histories.
+    /// Builds the ledger of `candidate`, which must not be joined from copies. Returns `None` if it
+    /// cannot be read, or combines a db and a WAL of different histories.
     pub fn evaluate(
         inputs: &RecoveryInputs<'_>,
         candidate: RecoveryCandidate,
     ) -> Result<Option<Self>, AgainstError> {
-        let merged_wal_entries = None;
-        Self::evaluate_with_merged_wal_entries(inputs, candidate, merged_wal_entries)
+        Self::evaluate_with_entries(inputs, candidate, None)
     }
 
-    /// If the state was merged from damaged inputs, `merged_wal_entries` are the WAL entries that
-    /// it claims to contain.
-    pub fn evaluate_with_merged_wal_entries(
+    /// Like [`Self::evaluate`], for any candidate. If it was merged from damaged inputs,
+    /// `merged_wal_entries` are the WAL entries that it claims to contain.
+    pub fn evaluate_with_entries(
         inputs: &RecoveryInputs<'_>,
         mut candidate: RecoveryCandidate,
         merged_wal_entries: Option<&[EntryRef<'_>]>,
     ) -> Result<Option<Self>, AgainstError> {
         let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
-        let do_own_db_and_wal_disagree = facts.has_unresolved_db_wal_conflict();
+        let has_db_wal_conflict = facts.has_unresolved_db_wal_conflict();
 
-        let ledger = check_inputs_for_lost_writes(inputs, &candidate, opened, merged_wal_entries)?;
+        let ledger = build_ledger(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
         if mixes_histories {
             return Ok(None);
         }
 
+        // A db that a replay on an older db could not reproduce may be damaged.
         let is_merged_from_copies = merged_wal_entries.is_some();
         for mismatch in &inputs.unexplained_db_mismatches {
             let may_contain_mismatched_db =
                 mismatch.newer_input == candidate.db_input || is_merged_from_copies;
             if may_contain_mismatched_db
-                && is_mismatch_missed_by_ledger(&ledger, mismatch.older_input)
+                && ledger_hides_mismatch(&ledger, mismatch.older_input)
                 && !candidate.remaining_damage.contains(&mismatch.finding)
             {
                 candidate.remaining_damage.push(mismatch.finding.clone());
             }
         }
 
-        let has_suspected_damage =
-            !candidate.remaining_damage.is_empty() || do_own_db_and_wal_disagree;
+        let has_suspected_damage = !candidate.remaining_damage.is_empty() || has_db_wal_conflict;
         Ok(Some(Self { candidate, loss_report: ledger, has_suspected_damage }))
     }
 
@@ -97,13 +98,15 @@ impl RecoveryProposal {
         Some(StateRecency { revision: state.revision, applied_index: state.consistent_index })
     }
 
-    /// If so, no other state can be better.
+    /// Whether the state has every write of every input, and no missing or suspect data. If so, no
+    /// other state can be better.
     pub fn is_complete_and_intact(&self) -> bool {
         !self.has_suspected_damage
             && !self.has_missing_data()
             && self.possible_losses().next().is_none()
     }
 
+    /// Returns the ledger's lines about the files of `input`.
     pub fn loss_checks_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
         self.loss_report.reports.iter().filter(move |loss_check| loss_check.input_index == input)
     }
@@ -126,6 +129,8 @@ impl RecoveryProposal {
         self.possible_losses_of(input).next().is_none()
     }
 
+    /// Weighs the possible losses from the files of `input`. Suspected damage in the state counts
+    /// against the input that its db comes from.
     pub(super) fn loss_score(&self, input: InputIndex) -> LossScore {
         let mut score = LossScore::default();
         for loss in self.possible_losses_of(input) {
@@ -143,9 +148,8 @@ impl RecoveryProposal {
             }
         }
 
-        let may_damage_hide_writes_of_input =
-            self.has_suspected_damage && self.candidate.db_input == input;
-        if may_damage_hide_writes_of_input {
+        let may_hide_writes = self.has_suspected_damage && self.candidate.db_input == input;
+        if may_hide_writes {
             score.all_files += POSSIBLE_LOSS_WEIGHT;
         }
 
@@ -161,7 +165,8 @@ impl RecoveryProposal {
     }
 }
 
-fn check_inputs_for_lost_writes(
+/// Builds the ledger of `candidate`, whose data is in `opened`.
+fn build_ledger(
     inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
     opened: &Opened,
@@ -171,14 +176,14 @@ fn check_inputs_for_lost_writes(
     // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
     // proves that a restore or an earlier recovery began with it.
     let has_user_declared_restore = inputs.settings.restored_with_bump.is_some();
-    let is_db_confirmed_as_restored_backup = has_user_declared_restore
+    let is_restore_confirmed = has_user_declared_restore
         || candidate.is_restore_proven()
         || inputs.settings.is_restore_source_proven();
     let state = ledger::RecoveredData {
         opened,
         base_input: candidate.db_input,
         applied_wals: &candidate.wals_of_other_inputs,
-        is_restore_from_base_confirmed: is_db_confirmed_as_restored_backup,
+        is_restore_from_base_confirmed: is_restore_confirmed,
         entries_merged_from_damaged_inputs: merged_wal_entries,
         reports_of_earlier_recovery: inputs.settings.reports_of_earlier_recovery(),
     };
@@ -207,8 +212,9 @@ fn check_inputs_for_lost_writes(
     Ok(ledger)
 }
 
-/// An older db that is not fully recovered is reported already, or has another history.
-fn is_mismatch_missed_by_ledger(ledger: &DataLossLedger, older_input: InputIndex) -> bool {
+/// Whether the ledger takes the db of `older_input` for fully recovered, and so hides that a replay
+/// on it gave a mismatch. Any other older db is reported already, or has another history.
+fn ledger_hides_mismatch(ledger: &DataLossLedger, older_input: InputIndex) -> bool {
     let mut checks_of_older_dbs = ledger.reports.iter().filter(|loss_check| {
         loss_check.input_index == older_input && loss_check.part != LedgerPart::Wal
     });
@@ -219,8 +225,9 @@ fn is_mismatch_missed_by_ledger(ledger: &DataLossLedger, older_input: InputIndex
     checks_of_older_dbs.any(is_reported_as_fully_recovered)
 }
 
-/// False for the input's WAL, its deltas, and the unused files next to it.
-pub(super) fn is_about_main_db_of_input(loss_check: &LedgerLine) -> bool {
+/// Whether the ledger line is about the input's own db, and not about its WAL, its deltas, or the
+/// unused files next to it.
+pub(super) fn is_about_main_db(loss_check: &LedgerLine) -> bool {
     let is_about_extra_file = loss_check.origin != ReportedFileOrigin::InputItself;
     !is_about_extra_file && loss_check.part != LedgerPart::Wal
 }

@@ -1,12 +1,11 @@
-//! Proposes states. The ledger judges each, and the first that lacks nothing ends the search.
+//! Searches for the states that could be recovered. Each gets a ledger, and the first one that
+//! lacks nothing ends the search.
 
 use std::cmp::Reverse;
 
 use super::{
     candidate::RecoveryCandidate,
-    joined_candidates::{
-        InputsSuspectedOfDamage, find_overwritten_values, merge_intact_parts_of_damaged_inputs,
-    },
+    joined_candidates::{InputsSuspectedOfDamage, find_overwritten_values, merge_damaged_inputs},
     proposal::{RecoveryProposal, StateRecency},
 };
 use crate::{
@@ -23,16 +22,19 @@ use crate::{
     recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::ReportedFileOrigin},
 };
 
+/// A step of the search, which adds the proposals of one kind.
 type ProposalRule = fn(&mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError>;
 
-/// The likeliest come first. Every WAL that continues a proposed state gives one more.
+/// The steps of the search, the likeliest first. Every WAL that continues a proposed state gives
+/// one more proposal.
 const RULES_LIKELIEST_FIRST: [ProposalRule; 4] = [
-    propose_newest_wal_of_each_history,
+    propose_each_history,
     propose_each_input_alone,
-    propose_backups_with_restored_wals,
+    propose_restored_backups,
     propose_merged_copies,
 ];
 
+/// The search for recoverable states, and what it has found so far.
 pub(crate) struct RecoveryProposalSearch<'p> {
     inputs: &'p RecoveryInputs<'p>,
     survey: &'p Survey,
@@ -43,8 +45,8 @@ pub(crate) struct RecoveryProposalSearch<'p> {
     inputs_with_wrong_data: &'p [InputIndex],
     pub proposals: Vec<RecoveryProposal>,
     /// The newest merged state, if it has missing data and no other state reaches as far.
-    pub newer_state_with_missing_data: Option<RecoveryProposal>,
-    /// The first that was found.
+    pub newer_partial_state: Option<RecoveryProposal>,
+    /// The first restore that was found whose backup or bump is unknown.
     pub ambiguous_restore: Option<AmbiguousRestore>,
 }
 
@@ -56,6 +58,7 @@ pub(crate) struct AmbiguousRestore {
 }
 
 impl<'p> RecoveryProposalSearch<'p> {
+    /// Applies the rules in order, until one proposes a state that lacks nothing.
     pub fn run(
         inputs: &'p RecoveryInputs<'p>,
         survey: &'p Survey,
@@ -72,7 +75,7 @@ impl<'p> RecoveryProposalSearch<'p> {
             repaired_members,
             inputs_with_wrong_data,
             proposals: Vec::new(),
-            newer_state_with_missing_data: None,
+            newer_partial_state: None,
             ambiguous_restore: None,
         };
 
@@ -120,19 +123,21 @@ impl<'p> RecoveryProposalSearch<'p> {
         Ok(true)
     }
 
+    /// Continues `proposal` with a WAL whose entries it lacks. Returns `None` if none can be
+    /// applied.
+    ///
     /// WALs that share entries with the proposal's raft log are tried first, and among them the one
-    /// that goes furthest. Returns `None` if none can be applied.
+    /// that goes furthest.
     fn extend_with_next_wal(
         &self,
         proposal: &RecoveryProposal,
     ) -> Result<Option<RecoveryProposal>, AgainstError> {
-        let mut wals_with_unrecovered_entries =
-            Vec::from_iter(proposal.possible_losses().filter(|loss_check| {
-                let has_unrecovered_entries = loss_check.entries.is_some();
-                let is_about_input_itself = loss_check.origin == ReportedFileOrigin::InputItself;
-                has_unrecovered_entries && !loss_check.has_diverged() && is_about_input_itself
-            }));
-        wals_with_unrecovered_entries.stable_sort_by_key(|&wal| {
+        let mut later_wals = Vec::from_iter(proposal.possible_losses().filter(|loss_check| {
+            let has_unrecovered_entries = loss_check.entries.is_some();
+            let is_about_input_itself = loss_check.origin == ReportedFileOrigin::InputItself;
+            has_unrecovered_entries && !loss_check.has_diverged() && is_about_input_itself
+        }));
+        later_wals.stable_sort_by_key(|&wal| {
             let last_index = wal.entries.map(|(_, last_index)| last_index);
             (
                 Reverse(wal.shares_raft_log_with_recovered_data()),
@@ -142,7 +147,7 @@ impl<'p> RecoveryProposalSearch<'p> {
             )
         });
 
-        for wal in wals_with_unrecovered_entries {
+        for wal in later_wals {
             if let Some(candidate) =
                 proposal.candidate.apply_later_entries_of(self.inputs, wal.input_index)?
                 && let Some(extended) = RecoveryProposal::evaluate(self.inputs, candidate)?
@@ -154,6 +159,8 @@ impl<'p> RecoveryProposalSearch<'p> {
         Ok(None)
     }
 
+    /// Proposes the best state that `input` gives on its own, unless that was proposed already, or
+    /// an undamaged proposal has all its writes.
     fn propose_input_unless_redundant(&mut self, input: InputIndex) -> Result<(), AgainstError> {
         let makes_input_redundant = |proposal: &RecoveryProposal| {
             let is_same_state = proposal.candidate.db_input == input
@@ -196,15 +203,16 @@ impl<'p> RecoveryProposalSearch<'p> {
             }
         }
 
-        if let Some(best_member_with_own_db) = baseline.member {
-            self.propose_input_unless_redundant(best_member_with_own_db)?;
+        if let Some(best_member) = baseline.member {
+            self.propose_input_unless_redundant(best_member)?;
         }
 
         Ok(())
     }
 }
 
-/// Ties are broken by path, so that the order of the arguments decides nothing.
+/// Returns the inputs that have a recoverable state, the newest first. Ties are broken by path, so
+/// that the order of the arguments decides nothing.
 fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut usable = Vec::from_iter(
         inputs.all_opened().filter(|input| input.facts.recoverable_state().is_some()),
@@ -220,9 +228,9 @@ fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     usable.iter().map(|input| input.index).collect()
 }
 
-fn propose_newest_wal_of_each_history(
-    search: &mut RecoveryProposalSearch<'_>,
-) -> Result<(), AgainstError> {
+/// Runs [`RecoveryProposalSearch::propose_newest_wal`] for each raft history, ignoring the data
+/// dirs of the other ones.
+fn propose_each_history(search: &mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError> {
     let RecoveryProposalSearch { inputs, survey, baseline, .. } = *search;
     if survey.has_single_history() {
         return search.propose_newest_wal(survey, baseline, &inputs.facts);
@@ -251,19 +259,16 @@ fn propose_each_input_alone(search: &mut RecoveryProposalSearch<'_>) -> Result<(
 
 /// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored
 /// backup with that WAL applied.
-fn propose_backups_with_restored_wals(
-    search: &mut RecoveryProposalSearch<'_>,
-) -> Result<(), AgainstError> {
-    for wal_input in post_restore_wals_without_own_db(search.inputs) {
+fn propose_restored_backups(search: &mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError> {
+    for wal_input in restored_wals_without_db(search.inputs) {
         // A state from the WAL's own raft log already includes the restored backup.
         let makes_backup_unnecessary = |proposal: &RecoveryProposal| {
-            let is_earlier_state_of_same_raft_log =
-                proposal.loss_checks_of(wal_input).any(|loss_check| {
-                    loss_check.origin == ReportedFileOrigin::InputItself
-                        && loss_check.shares_raft_log_with_recovered_data()
-                        && loss_check.entries.is_some()
-                });
-            is_earlier_state_of_same_raft_log || proposal.has_all_writes_of(wal_input)
+            let precedes_wal = proposal.loss_checks_of(wal_input).any(|loss_check| {
+                loss_check.origin == ReportedFileOrigin::InputItself
+                    && loss_check.shares_raft_log_with_recovered_data()
+                    && loss_check.entries.is_some()
+            });
+            precedes_wal || proposal.has_all_writes_of(wal_input)
         };
         if search.has_found_lossless_state()
             || search.proposals.iter().any(makes_backup_unnecessary)
@@ -285,8 +290,9 @@ fn propose_backups_with_restored_wals(
     Ok(())
 }
 
-/// The most advanced WAL comes first.
-fn post_restore_wals_without_own_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
+/// Returns the inputs whose WAL begins with a snapshot restore, and whose db is lost or is a backup
+/// file. The most advanced WAL comes first.
+fn restored_wals_without_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut wal_inputs = Vec::from_iter(inputs.all_opened().filter(|input| {
         let begins_with_restore =
             input.facts.log.as_ref().is_some_and(LogFacts::begins_with_restore);
@@ -303,7 +309,7 @@ fn post_restore_wals_without_own_db(inputs: &RecoveryInputs<'_>) -> Vec<InputInd
 }
 
 /// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. One
-/// that still has missing data is kept apart as `newer_state_with_missing_data`, which the user
+/// that still has missing data is kept apart as `newer_partial_state`, which the user
 /// must ask for.
 fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError> {
     let inputs = search.inputs;
@@ -323,7 +329,7 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
     } else {
         InputsSuspectedOfDamage::VisiblyDamaged
     };
-    let mut merged_proposals = merge_intact_parts_of_damaged_inputs(inputs, suspected_inputs)?;
+    let mut merged_proposals = merge_damaged_inputs(inputs, suspected_inputs)?;
     let complete_then_newest_first =
         |merged: &RecoveryProposal| (merged.has_missing_data(), Reverse(merged.recency(inputs)));
     merged_proposals.stable_sort_by_key(complete_then_newest_first);
@@ -334,7 +340,7 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
         }
 
         if merged.has_missing_data() {
-            search.newer_state_with_missing_data = Some(merged);
+            search.newer_partial_state = Some(merged);
         } else {
             search.proposals.push(merged);
         }
@@ -343,13 +349,14 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
     Ok(())
 }
 
+/// Whether the joined state `merged` is worth proposing: it has keys, and either lacks nothing or
+/// ranks above all earlier proposals.
 fn improves_on_earlier_proposals(
     search: &RecoveryProposalSearch<'_>,
     merged: &RecoveryProposal,
 ) -> bool {
     let inputs = search.inputs;
-    let mut earlier_proposals =
-        search.proposals.iter().chain(&search.newer_state_with_missing_data);
+    let mut earlier_proposals = search.proposals.iter().chain(&search.newer_partial_state);
     let ranks_highest = earlier_proposals
         .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, merged));
     let has_keys =
@@ -358,6 +365,7 @@ fn improves_on_earlier_proposals(
     has_keys && (ranks_highest || merged.is_complete_and_intact())
 }
 
+/// Whether the state has suspected damage, or lacks writes in a way that suggests damage.
 fn may_be_damaged(proposal: &RecoveryProposal) -> bool {
     proposal.has_suspected_damage
         || proposal
@@ -365,7 +373,8 @@ fn may_be_damaged(proposal: &RecoveryProposal) -> bool {
             .any(|loss_check| loss_check.cause.suggests_damage_in_recovered_data())
 }
 
-/// Higher is better, and earlier fields matter more.
+/// The order in which a joined state competes with other proposals. Higher is better, and earlier
+/// fields matter more.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ProposalRank {
     recency: Option<StateRecency>,
