@@ -1,5 +1,5 @@
-//! Copies the input for each member, skips its free pages, and applies the patch. The skipped pages read as
-//! zeros, but their blocks are reserved, so that etcd can reuse them on a full disk.
+//! Copies the input for each member, skips its free pages, and applies the patch. The skipped pages
+//! read as zeros, but their blocks are reserved, so that etcd can reuse them on a full disk.
 //!
 //! Only the verification knows which pages are free, and the copy does not wait for it. It skips
 //! the pages that are predicted to be free, and any difference is corrected afterwards. So the
@@ -40,7 +40,7 @@ impl DraftDb {
 
 impl Prepared<'_> {
     /// Copies the pages of the input to all `paths`, and reads them only once.
-    pub(super) fn copy_input_without_free_pages(
+    pub(super) fn copy_used_pages(
         &self,
         staging: &StagingArea<'_>,
         paths: &[PathBuf],
@@ -50,7 +50,7 @@ impl Prepared<'_> {
         progress.begin("write", size_bytes);
 
         let mut dbs = Vec::new();
-        if let Some(file) = self.file_to_reuse_as_first_db
+        if let Some(file) = self.reusable_file
             && let Some(path) = paths.first()
         {
             // If a write has failed, the file must not be copied either.
@@ -103,7 +103,8 @@ impl Prepared<'_> {
         Ok(dbs)
     }
 
-    /// Completes a copy, and syncs it.
+    /// Completes a copy: corrects the ranges whose prediction was wrong, and applies `patched`. The
+    /// meta pages are written last, after everything else is synced.
     pub(super) fn patch_and_sync(&self, copy: &DraftDb, patched: &Patched) -> io::Result<()> {
         let mut file = &copy.file;
         let free_ranges = self.verified_free_ranges().unwrap_or_default();
@@ -130,11 +131,14 @@ impl Prepared<'_> {
         file.sync_all()
     }
 
+    /// Returns the byte ranges of the free pages that are long enough to skip, or `None` if the
+    /// verification has not provided the used pages.
     fn verified_free_ranges(&self) -> Option<Vec<Range<u64>>> {
         let free = self.used_pages.get()?.gaps().map(|pages| self.byte_range(pages));
         Some(free.filter(|bytes| bytes.end - bytes.start >= MIN_HOLE_BYTES).collect())
     }
 
+    /// Like [`Self::verified_free_ranges`], but a prediction that needs no verification.
     fn predicted_free_ranges(&self) -> Option<Vec<Range<u64>>> {
         let runs = predict_free_runs(&self.db, MIN_HOLE_BYTES.div_ceil(self.db.page_size()))?;
         Some(runs.into_iter().map(|pages| self.byte_range(pages)).collect())
@@ -153,8 +157,8 @@ fn contains_exact_range(sorted: &[Range<u64>], wanted: &Range<u64>) -> bool {
     sorted.get(sorted.partition_point(|range| range.start < wanted.start)) == Some(wanted)
 }
 
-/// The ranges of a file outside its `holes`. They are split at the multiples of [`CHUNK_BYTES`],
-/// because aligned writes fill whole blocks of the page cache.
+/// Returns the ranges of a file outside its `holes`. They are split at the multiples of
+/// [`CHUNK_BYTES`], because aligned writes fill whole blocks of the page cache.
 fn aligned_chunks_outside_holes(holes: &[Range<u64>], size_bytes: u64) -> Vec<Range<u64>> {
     let mut chunks = Vec::new();
     let mut start = 0;

@@ -109,6 +109,8 @@ pub(super) fn prepare_db<'a>(
     Ok(EditedDb { new_db, revision, source_revision, compact_revision, alarms_cleared })
 }
 
+/// Sets the consistent index and the term to those of the new log, and marks a raised revision as
+/// compacted. If the history is kept, that compaction is only scheduled, and etcd runs it.
 fn update_meta_records(records: &mut Records, plan: &Plan, bumped_revision: Option<Revision>) {
     let mut set = |key: &str, value: &[u8]| records.insert(key.into(), value.to_vec());
     set(meta::CONSISTENT_INDEX, &raft::last_index(&plan.cluster).to_be_bytes());
@@ -131,6 +133,7 @@ fn member_records(plan: &Plan) -> Records {
         .collect_map()
 }
 
+/// Adds the changed buckets and the raised revision to a `rewrite` of the whole db.
 fn rewritten_db(
     mut rewrite: Rewrite<'_>,
     changed_buckets: ChangedBuckets,
@@ -140,13 +143,13 @@ fn rewritten_db(
         rewrite.replace(name, records);
     }
     if let Some(revision) = bumped_revision {
-        // The record is empty, like etcdutl's.
-        let empty_record = Vec::new();
-        rewrite.append(revision.encode().to_vec(), empty_record);
+        // An empty record raises the revision, as with etcdutl.
+        rewrite.append(revision.encode().to_vec(), Vec::new());
     }
     NewDb::Rewritten(Box::new(rewrite.optimized_for_etcd_startup()))
 }
 
+/// Builds the patch that gives a copy of `db` the changed buckets and the raised revision.
 fn patched_db<'a>(
     db: &Db<'a>,
     changed_buckets: ChangedBuckets,
@@ -154,7 +157,7 @@ fn patched_db<'a>(
 ) -> Result<NewDb<'a>, Error> {
     let mut patch = Patch::new(db)?;
     if let Some(revision) = bumped_revision {
-        // The record is empty, like etcdutl's.
+        // An empty record raises the revision, as with etcdutl.
         patch.append(bucket::KEY.as_bytes(), &revision.encode(), &[])?;
     }
     for (name, records) in changed_buckets {
@@ -163,6 +166,8 @@ fn patched_db<'a>(
     Ok(NewDb::Patched(patch.finish()?))
 }
 
+/// Adds to `changed_buckets` what the options ask for: a cancelled downgrade, the version marks of
+/// an earlier release, and disabled authentication.
 fn change_versions_and_auth(
     store: &Store<'_>,
     kept_data: &Rewrite<'_>,
@@ -201,7 +206,7 @@ fn change_versions_and_auth(
     Ok(())
 }
 
-/// Raises the revision `latest` by `bump`.
+/// Raises the revision `latest` by `bump`. Fails if too few revisions would remain for new writes.
 pub(crate) fn add_revision_bump(latest: i64, bump: u64) -> Result<i64, Error> {
     let raised = i64::try_from(bump).ok().and_then(|bump| latest.checked_add(bump));
     raised
@@ -235,8 +240,8 @@ fn prepare_rewrite<'a>(
         Cut::part(store, key_space, &selection, progress)?
     };
 
-    let requested_prefixes_without_keys = &kept_records.summary().barren_prefixes;
-    if let Some(prefix) = requested_prefixes_without_keys.first() {
+    let empty_prefixes = &kept_records.summary().barren_prefixes;
+    if let Some(prefix) = empty_prefixes.first() {
         return Err(Error::KeepsNothing {
             prefix: prefix.clone(),
             revision: kept_records.revision(),
@@ -244,8 +249,8 @@ fn prepare_rewrite<'a>(
     }
 
     let keys_with_missing_lease = &kept_records.summary().orphans;
-    let must_user_choose_lease_policy = past_revision.is_some() && contents.orphans.is_none();
-    if must_user_choose_lease_policy && !keys_with_missing_lease.is_empty() {
+    let needs_lease_policy = past_revision.is_some() && contents.orphans.is_none();
+    if needs_lease_policy && !keys_with_missing_lease.is_empty() {
         return Err(Error::Orphans { orphans: keys_with_missing_lease.clone() });
     }
 

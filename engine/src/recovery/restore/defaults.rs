@@ -86,7 +86,8 @@ impl Plan {
     }
 }
 
-/// Returns `None` if the whole input is restored as it is.
+/// Hashes the options that select or change the restored data, for the derived ids. Returns `None`
+/// if the whole input is restored as it is.
 fn hash_of_changes(contents: &Contents) -> Option<u64> {
     let hash = |contents: &Contents| {
         let mut hasher = StableHasher::default();

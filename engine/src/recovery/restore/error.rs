@@ -12,8 +12,8 @@ use crate::{
     keyspace::rewrite,
 };
 
-/// Why a restore could not be planned or executed. In both cases, nothing was created at the
-/// target.
+/// The reason why a restore could not be planned or executed. In both cases, nothing was created at
+/// the target.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -26,7 +26,8 @@ pub enum Error {
     /// An advertised URL is invalid.
     #[error("advertised peer URLs")]
     Advertised(#[source] UrlError),
-    /// etcd allows neither without the other: without the compaction, watches could miss events.
+    /// Only one of `bump_revision` and `mark_compacted` is set. etcd allows neither without the
+    /// other: without the compaction, watches could miss events.
     #[error(
         "you must both raise the revision and mark it as compacted, or do neither. Otherwise, watches would silently miss events"
     )]

@@ -55,7 +55,8 @@ impl Prepared<'_> {
         self.finish(self.write_unverified_files(progress)?, progress)
     }
 
-    /// The first and longer part of [`Prepared::write`].
+    /// Does the first and longer part of [`Prepared::write`], which can run while the input is
+    /// still being verified. [`Prepared::finish`] does the rest.
     pub(crate) fn write_unverified_files(
         &self,
         progress: &dyn Progress,
@@ -74,12 +75,11 @@ impl Prepared<'_> {
         let first_path = db_paths.first().map_or(Path::new(""), PathBuf::as_path);
         let mut reuses_prewritten_file = false;
         let (dbs, db_summary) = match &self.edited.new_db {
-            NewDb::Patched(patched) => (
-                self.copy_input_without_free_pages(&staging, &db_paths)?,
-                summarize_patched_db(patched),
-            ),
+            NewDb::Patched(patched) => {
+                (self.copy_used_pages(&staging, &db_paths)?, summarize_patched_db(patched))
+            }
             NewDb::Rewritten(rewrite) if rewrite.has_compressed_values() => {
-                let linked_file = match self.file_to_reuse_as_first_db {
+                let linked_file = match self.reusable_file {
                     Some(file) => staging.try_link_unnamed_file(file, first_path)?,
                     None => None,
                 };
@@ -95,9 +95,8 @@ impl Prepared<'_> {
             NewDb::Rewritten(rewrite) => {
                 let file = staging.create_file(first_path, OWNER_ONLY_FILE_MODE)?;
                 progress.step(Step::Write, first_path);
-                let no_output_observer = None;
                 let (summary, writer) = rewrite
-                    .write_file(&file, ReadBack::Ends, no_output_observer, progress)
+                    .write_file(&file, ReadBack::Ends, None, progress)
                     .map_err(rewrite_error_at(first_path))?;
                 let checksums = writer.finish().map_err(IoError::at("write", first_path))?;
                 file.sync_all().map_err(IoError::at("sync", first_path))?;
@@ -129,6 +128,7 @@ impl Prepared<'_> {
             .collect()
     }
 
+    /// Writes the snapfile and the WAL segment of each member.
     fn write_raft_files(&self, staging: &StagingArea<'_>) -> Result<(), Error> {
         const SNAPFILE_MODE: u32 = 0o666;
 
@@ -158,8 +158,9 @@ impl Prepared<'_> {
         Ok(())
     }
 
-    /// If the values are still compressed, the draft only creates the first db. This writes all its
-    /// pages except the leaves of the returned layout.
+    /// Writes all pages of the first db except the leaves of the returned layout. This is for an
+    /// input whose values are still compressed, for which `draft` only has created that file.
+    /// Returns `None` unless the db is rewritten.
     pub(crate) fn write_all_but_key_leaves<'d>(
         &self,
         draft: &'d mut UnverifiedRestoreFiles,
@@ -180,7 +181,8 @@ impl Prepared<'_> {
         Ok(Some((layout, file, path)))
     }
 
-    /// The rest of [`Prepared::write`], which needs a verified input.
+    /// Does the rest of [`Prepared::write`], which needs a verified input: completes the dbs,
+    /// copies a rewritten one for the other members, and syncs the directories.
     pub(crate) fn finish(
         &self,
         draft: UnverifiedRestoreFiles,
@@ -204,6 +206,7 @@ impl Prepared<'_> {
                 progress.advance(db_summary.size_bytes);
             }
         }
+
         let written_count = dbs.len();
         for (path, db) in db_paths.iter().zip(dbs) {
             close(db.file, path)?;
@@ -279,7 +282,8 @@ impl Written<'_> {
         Ok(self.outcome)
     }
 
-    /// A server writes to its data dir, not only to `member`.
+    /// Gives the owner also to the targets that existed before, because a server writes to its data
+    /// dir, not only to `member`.
     fn set_owner_of_existing_dirs(&self) -> Result<(), Error> {
         let Some(owner) = self.owner else { return Ok(()) };
         for directory in self.existing_dirs {
@@ -297,7 +301,7 @@ fn is_same_file(file: &File, path: &Path) -> bool {
     opened.dev() == at_path.dev() && opened.ino() == at_path.ino()
 }
 
-/// Names the new db at `path` if writing it has failed.
+/// Returns a function that converts an error of the rewrite, and adds `path` to an I/O error.
 fn rewrite_error_at(path: &Path) -> impl Fn(rewrite::Error) -> Error {
     move |error| match error.into_io() {
         Ok(io_error) => IoError::at("write", path)(io_error).into(),

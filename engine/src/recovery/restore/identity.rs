@@ -14,8 +14,8 @@ use crate::{
     base::url::{PeerUrl, UrlError},
 };
 
-/// Why names and URLs do not describe a valid cluster. The checks run in the same order as in
-/// etcdutl.
+/// The reason why names and URLs do not describe a valid cluster. The checks run in the same order
+/// as in etcdutl.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
@@ -246,6 +246,7 @@ pub fn cluster_id(members: impl IntoIterator<Item = MemberId>) -> ClusterId {
     ClusterId(leading_u64(&hash.finalize()))
 }
 
+/// Reads the first eight bytes of `digest` as a big-endian number.
 fn leading_u64(digest: &[u8]) -> u64 {
     digest.iter().take(8).fold(0, |id, &byte| id << 8 | u64::from(byte))
 }

@@ -42,7 +42,8 @@ pub(super) fn is_kubernetes_store(store: &Store<'_>) -> Result<bool, bolt::Error
     Ok(records.items_before(None, RECORDS_AT_EACH_END)?.iter().any(is_evidence))
 }
 
-/// Other programs also have a `/registry/` or a namespace `default`, so these alone prove nothing.
+/// Whether only a Kubernetes API server writes such a key. Other programs also have a `/registry/`
+/// or a namespace `default`, so these alone prove nothing.
 fn is_kubernetes_key(key: &[u8]) -> bool {
     const SUFFIXES: [&[u8]; 5] = [
         b"/registry/namespaces/default",
@@ -60,8 +61,8 @@ fn is_kubernetes_key(key: &[u8]) -> bool {
         || is_event_key(key)
 }
 
-/// Large clusters keep their Events in an etcd of their own. The name of an Event ends with its
-/// time in nanoseconds, as 16 hexadecimal digits.
+/// Whether `key` is that of an Event, whose name ends with a dot and its time in nanoseconds, as 16
+/// hexadecimal digits. Large clusters keep their Events in an etcd of their own.
 fn is_event_key(key: &[u8]) -> bool {
     let Some((object, [b'.', time @ ..])) = key.split_last_chunk::<17>() else { return false };
     time.iter().all(u8::is_ascii_hexdigit) && memmem::find(object, b"/events/").is_some()

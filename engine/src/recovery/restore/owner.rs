@@ -14,8 +14,8 @@ fn non_root_owner(path: &Path) -> Option<Owner> {
     (file.uid() != 0).then(|| Owner { uid: file.uid(), gid: file.gid() })
 }
 
-/// If root restores into a directory of another user, that user. Somebody has prepared it for the
-/// server.
+/// Returns the owner of `directory`, if root restores into a directory of another user. Somebody
+/// has then prepared it for the server.
 pub(crate) fn dir_owner_if_run_as_root(directory: &Path) -> Option<Owner> {
     let owner = non_root_owner(directory)?;
     let (process_uid, _) = os::own_ids();

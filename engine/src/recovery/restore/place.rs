@@ -17,6 +17,7 @@ pub struct RenameUnit {
     pub kind: UnitKind,
 }
 
+/// What a [`RenameUnit`] is, and what it replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnitKind {
     /// A new directory.
@@ -27,7 +28,7 @@ pub enum UnitKind {
     File,
 }
 
-/// A path inside a unit.
+/// A path inside a [`RenameUnit`], which is valid both before and after the rename.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathInUnit {
     pub unit_index: usize,
@@ -203,11 +204,10 @@ impl TargetLayout {
         names: impl Iterator<Item = &'n str> + Clone,
     ) -> Result<Vec<PathInUnit>, Error> {
         let are_members_renamed_individually = is_filesystem_root(root);
-        let names_with_allowed_leftovers: Vec<&str> =
+        let unit_names: Vec<&str> =
             if are_members_renamed_individually { names.clone().collect() } else { Vec::new() };
         let occupied_error = || Error::Root { path: root.into() };
-        let root_state =
-            require_absent_or_empty(root, &names_with_allowed_leftovers, occupied_error)?;
+        let root_state = require_absent_or_empty(root, &unit_names, occupied_error)?;
         if root_state != VacantTarget::Absent {
             self.existing_dirs.push(root.into());
         }
@@ -245,11 +245,11 @@ enum VacantTarget {
     FilesystemRoot,
 }
 
-/// A killed restore may have left the temporary files of `names_with_allowed_leftovers` in
-/// `directory`.
+/// Checks that `directory` is absent or empty, and fails with `occupied_error` otherwise. Ignores
+/// `lost+found`, and the temporary files that a killed restore may have left for `unit_names`.
 fn require_absent_or_empty(
     directory: &Path,
-    names_with_allowed_leftovers: &[&str],
+    unit_names: &[&str],
     occupied_error: impl Fn() -> Error,
 ) -> Result<VacantTarget, Error> {
     match fs::symlink_metadata(directory) {
@@ -266,10 +266,10 @@ fn require_absent_or_empty(
     for entry in fs::read_dir(directory).map_err(listing_error)? {
         let name = entry.map_err(listing_error)?.file_name();
         let name = name.as_encoded_bytes();
-        let is_leftover_of_killed_restore = names_with_allowed_leftovers.iter().any(|final_name| {
+        let is_leftover = unit_names.iter().any(|final_name| {
             name.strip_prefix(final_name.as_bytes()).is_some_and(|rest| rest.starts_with(b".tmp-"))
         });
-        if !is_leftover_of_killed_restore && name != LOST_AND_FOUND.as_bytes() {
+        if !is_leftover && name != LOST_AND_FOUND.as_bytes() {
             return Err(occupied_error());
         }
     }
@@ -280,6 +280,7 @@ fn require_absent_or_empty(
     })
 }
 
+/// Whether `name` is a single path component, and neither `.` nor `..`.
 fn is_plain_file_name(name: &str) -> bool {
     let mut components = Path::new(name).components();
     let Some(Component::Normal(component)) = components.next() else { return false };
@@ -290,7 +291,8 @@ fn is_filesystem_root(directory: &Path) -> bool {
     is_mount_point(directory) || directory.join(LOST_AND_FOUND).symlink_metadata().is_ok()
 }
 
-/// Returns `None` unless `error` is about a target that is not empty.
+/// Names the files that occupy a target. Returns `None` unless `error` is about a target that is
+/// not empty.
 pub(crate) fn describe_files_in_the_way(error: &Error) -> Option<String> {
     const MAX_LISTED_ENTRIES: usize = 3;
     let (Error::DataDir { path } | Error::WalDir { path } | Error::Root { path }) = error else {
@@ -319,7 +321,8 @@ enum WalPosition {
     Inside(PathBuf),
 }
 
-/// Compares the paths only, without following symbolic links.
+/// Determines where `wal_dir` lies relative to `data_dir`, without following symbolic links. Fails
+/// if it is the data dir or contains it.
 fn locate_wal_dir(data_dir: &Path, wal_dir: &Path) -> Result<WalPosition, Error> {
     let absolute = |path: &Path| std::path::absolute(path).map_err(IoError::at("find", path));
     let absolute_data_dir = absolute(data_dir)?;

@@ -103,7 +103,7 @@ pub enum Target {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contents {
-    /// Restore the key space as of this revision; `None` for the latest.
+    /// The revision at which to restore the key space; `None` for the latest.
     pub revision: Option<i64>,
     /// How to treat keys attached to leases that no longer exist. With `None` such keys are an
     /// error if `revision` is given, and are restored unchanged otherwise.
@@ -284,6 +284,8 @@ struct PlacedCluster {
     layout: TargetLayout,
 }
 
+/// Checks that the member `name` belongs to the initial cluster, computes the ids, and decides
+/// where its files go.
 fn place_one_member(
     options: &Options,
     name: &str,
@@ -311,6 +313,7 @@ fn place_one_member(
     Ok(PlacedCluster { cluster, members: vec![restoring], layout })
 }
 
+/// Computes the ids, and gives each member of the initial cluster a data dir in `root`.
 fn place_all_members(
     options: &Options,
     root: &Path,

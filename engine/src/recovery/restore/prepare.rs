@@ -30,7 +30,7 @@ pub struct Prepared<'a> {
     /// The filesystem of each file, in the order of [`Prepared::planned_files`].
     filesystems: Vec<Filesystem>,
     /// An unnamed file with the bytes of `db`, which becomes the first member's db.
-    pub(super) file_to_reuse_as_first_db: Option<&'a File>,
+    pub(super) reusable_file: Option<&'a File>,
     /// The pages of `db` that are not free. They become known after the copy.
     pub(super) used_pages: OnceLock<PageSet>,
 }
@@ -89,7 +89,7 @@ impl<'a> Prepared<'a> {
         Self::with_record_selection(plan, db, None, progress)
     }
 
-    /// The plan with its final ids and bump.
+    /// Returns the plan with its final ids and bump.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -111,7 +111,7 @@ impl<'a> Prepared<'a> {
             snapfile_name,
             snapfile_bytes,
             filesystems: Vec::new(),
-            file_to_reuse_as_first_db: None,
+            reusable_file: None,
             used_pages: OnceLock::new(),
         };
 
@@ -134,15 +134,15 @@ impl<'a> Prepared<'a> {
     /// copying it. This changes its meta pages and its end. If the values are still compressed, the
     /// file has only leaves.
     pub(crate) fn reusing_file_as_db_of_first_member(mut self, file: Option<&'a File>) -> Self {
-        if let Some(already_allocated_output) = file {
+        if let Some(allocated_file) = file {
             for filesystem in &mut self.filesystems {
-                filesystem.count_as_free(already_allocated_output);
+                filesystem.count_as_free(allocated_file);
             }
         }
-        Self { file_to_reuse_as_first_db: file, ..self }
+        Self { reusable_file: file, ..self }
     }
 
-    /// Takes the pages of the input that a check has found in use. A copy then needs no check of
+    /// Stores the pages of the input that a check has found in use. A copy then needs no check of
     /// its own.
     pub(crate) fn set_used_pages(&self, used: Option<PageSet>) {
         if let Some(used) = used {
@@ -157,8 +157,8 @@ impl<'a> Prepared<'a> {
         progress: &dyn Progress,
     ) -> Result<Patched, Error> {
         if self.used_pages.get().is_none() {
-            let used_pages_if_db_is_intact = used_pages(&self.db, progress)?;
-            self.set_used_pages(used_pages_if_db_is_intact);
+            let used = used_pages(&self.db, progress)?;
+            self.set_used_pages(used);
         }
 
         Ok(match self.used_pages.get() {
@@ -201,6 +201,7 @@ impl<'a> Prepared<'a> {
         Ok(())
     }
 
+    /// Describes the restore, given the size of the new db and the number of records that it drops.
     pub(super) fn outcome_with_db(&self, db: Rewritten) -> Outcome {
         let edited = &self.edited;
         let kept_and_dropped = match &edited.new_db {

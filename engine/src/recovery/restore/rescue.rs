@@ -22,7 +22,7 @@ pub struct ReleaseLine {
 impl ReleaseLine {
     const NEWEST: Self = Self { minor: 7 };
 
-    /// The 6 of 3.6.
+    /// Returns the minor version, such as 6 for etcd 3.6.
     pub(crate) fn minor(self) -> u64 {
         self.minor
     }

@@ -22,6 +22,7 @@ use crate::{
 pub(super) const OWNER_ONLY_FILE_MODE: u32 = 0o600;
 const OWNER_ONLY_DIR_MODE: u32 = 0o700;
 
+/// The temporary files and directories of a restore, which become its [`RenameUnit`]s.
 pub(super) struct StagingArea<'s> {
     /// One for each unit, in the same order.
     pub stages: Vec<Stage>,
@@ -84,6 +85,7 @@ impl StagingArea<'_> {
         Ok(missing)
     }
 
+    /// Creates the file `path` and its missing parent directories, with the owner of the restore.
     pub fn create_file(&self, path: &Path, mode: u32) -> Result<File, Error> {
         self.create_missing_dirs(parent(path))?;
         self.progress.step(Step::Create, path);
@@ -192,13 +194,15 @@ impl StagingArea<'_> {
 
 /// Gives a stage the owner and mode of the empty directory that it replaces.
 fn copy_owner_and_mode(stage: &Stage, replaced: &Path) -> Result<(), Error> {
+    const PERMISSION_BITS: u32 = 0o7777;
+
     let original = fs::metadata(replaced).map_err(IoError::at("open", replaced))?;
     let staged = stage.handle().metadata().map_err(IoError::at("open", stage.path()))?;
     if original.uid() != staged.uid() || original.gid() != staged.gid() {
         let owner = Owner { uid: original.uid(), gid: original.gid() };
         owner.take(stage.handle()).map_err(IoError::at("keep the owner of", replaced))?;
     }
-    Ok(os::set_mode(stage.handle(), original.mode() & 0o7777)
+    Ok(os::set_mode(stage.handle(), original.mode() & PERMISSION_BITS)
         .map_err(IoError::at("keep the mode of", replaced))?)
 }
 

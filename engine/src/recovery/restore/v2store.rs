@@ -59,8 +59,9 @@ impl V2Node {
 
 /// Returns the JSON for a cluster whose members joined in the order of their ids.
 pub(super) fn v2_store_json(cluster: &Cluster) -> String {
-    let index_of_first_member = 1;
-    let mut members = V2Node::directory("/0/members", index_of_first_member, []);
+    const FIRST_MEMBER_INDEX: u64 = 1;
+
+    let mut members = V2Node::directory("/0/members", FIRST_MEMBER_INDEX, []);
 
     let mut index = 0;
     for member in &cluster.members {

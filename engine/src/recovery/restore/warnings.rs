@@ -34,12 +34,14 @@ pub(crate) fn warnings(
 ) -> Result<Vec<Finding>, bolt::Error> {
     let (mut meta, _) = MetaRecords::read(store)?;
     let mut findings = Vec::new();
+
     let revision_drop = check_revision_drop(plan, outcome, highest_old_revision);
     if revision_drop.is_none() && plan.bump_revision == 0 && is_kubernetes_store(store)? {
         let message = "the revision of this Kubernetes data is not bumped, as requested: restart all API servers, controllers and kubelets, or they will miss changes";
         findings.push(Finding::warning(Code::RevisionLower, Place::File, message));
     }
     findings.extend(revision_drop);
+
     const EMPTY_STORE_REVISION: i64 = 1;
     if outcome.source_revision <= EMPTY_STORE_REVISION {
         findings.push(Finding::warning(
@@ -115,12 +117,12 @@ fn check_revision_drop(
         return None;
     }
 
-    let is_old_revision_an_upper_bound = highest_old_revision > source_revision;
-    let qualifier = if is_old_revision_an_upper_bound { "up to " } else { "" };
-    let bump_to_exceed_old_revision =
+    let is_upper_bound = highest_old_revision > source_revision;
+    let qualifier = if is_upper_bound { "up to " } else { "" };
+    let needed_bump =
         old_revision.abs_diff(new_revision).saturating_add(plan.bump_revision).saturating_add(1);
     let message = format!(
-        "the revision goes backwards from {qualifier}{old_revision} to {new_revision}: restart all clients that saw a higher revision (API servers, controllers, watches), or raise the revision by {bump_to_exceed_old_revision} and mark it as compacted"
+        "the revision goes backwards from {qualifier}{old_revision} to {new_revision}: restart all clients that saw a higher revision (API servers, controllers, watches), or raise the revision by {needed_bump} and mark it as compacted"
     );
     Some(Finding::warning(Code::RevisionLower, Place::File, message))
 }
@@ -178,10 +180,11 @@ fn reuses_cluster_id(
         old_member_ids.extend([&conf.voters, &conf.learners].into_iter().flatten());
     }
 
-    let has_old_peer_urls_and_token = |id: u64| old_member_ids.contains(&id);
-    Ok(plan.cluster.members.iter().all(|member| has_old_peer_urls_and_token(member.id.0)))
+    let is_old_id = |id: u64| old_member_ids.contains(&id);
+    Ok(plan.cluster.members.iter().all(|member| is_old_id(member.id.0)))
 }
 
+/// Warns about each alarm, because it stays active in the new cluster.
 fn check_alarms(store: &Store<'_>, findings: &mut Vec<Finding>) -> Result<(), bolt::Error> {
     for alarm in small::alarms(store)?.records {
         // These are etcd's names, which an administrator will search for.
@@ -203,6 +206,7 @@ fn check_alarms(store: &Store<'_>, findings: &mut Vec<Finding>) -> Result<(), bo
     Ok(())
 }
 
+/// Notes that the restored leases start again with their full time to live.
 fn check_leases(
     store: &Store<'_>,
     outcome: &Outcome,
@@ -224,6 +228,7 @@ fn check_leases(
     Ok(())
 }
 
+/// Warns if the source has authentication enabled, whether the restore keeps it or turns it off.
 fn check_auth(
     store: &Store<'_>,
     plan: &Plan,
@@ -265,7 +270,8 @@ fn check_downgrade(meta: &MetaRecords) -> Option<Finding> {
     Some(Finding::warning(Code::Downgrade, place, message))
 }
 
-/// Lists the tested servers that do not start on the restored data.
+/// Warns if the release in the manifest does not start on the restored data. Otherwise notes the
+/// tested releases that do not.
 fn check_server_releases(meta: &MetaRecords, manifest_server: Option<Server>) -> Option<Finding> {
     if let Some(Err(why)) = manifest_server.map(|server| server.starts_on_restored(meta)) {
         let message = format!(
