@@ -27,6 +27,7 @@ pub(crate) trait PerInput<T> {
 
     fn for_input_mut(&mut self, input: InputIndex) -> Option<&mut T>;
 
+    /// Like `iter().enumerate()`, but yields each position as an [`InputIndex`].
     fn with_input_indexes<'a>(
         &'a self,
     ) -> impl DoubleEndedIterator<Item = (InputIndex, &'a T)> + Clone

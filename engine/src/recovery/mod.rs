@@ -1,4 +1,5 @@
-//! Judges members, and writes the data dirs that bring a cluster back. Start at `diagnose`, then `restore`.
+//! Diagnoses members, and writes the data dirs that bring a cluster back. Start at `diagnose`, then
+//! `restore`.
 
 pub(crate) mod diagnose;
 pub(crate) mod input_index;

@@ -1,8 +1,8 @@
 //! Decides who the members of a new cluster are, and says what differs from the stored list.
 //!
-//! A db's list of members is not reliable: etcd 3.5 lost promotions and names, and a restore by 3.4 keeps the old members beside
-//! the new ones. So raft's configuration wins over that list, and a node's own settings win over both. Start at [`decide`]. This
-//! module reads no files.
+//! A db's list of members is not reliable: etcd 3.5 lost promotions and names, and a restore by 3.4
+//! keeps the old members beside the new ones. So raft's configuration wins over that list, and a
+//! node's own settings win over both. Start at [`decide`]. This module reads no files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Maximum length of a file name in bytes. Each member's name becomes that of a directory.
-const LONGEST_NAME: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 /// What the inputs say about the old cluster.
 #[derive(Clone, Debug, Default)]
@@ -37,10 +37,12 @@ pub(crate) struct Address {
 /// What the settings of one node say.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
+    /// The name and the peer URLs of the node itself.
     pub own: Address,
     /// The other members in its initial cluster.
     pub others: Vec<Address>,
-    /// Whether a tool wrote that list once, when the node joined. It then differs from node to node.
+    /// Whether a tool wrote that list once, when the node joined. It then differs from node to
+    /// node.
     pub is_from_joining: bool,
 }
 
@@ -55,109 +57,125 @@ pub(crate) struct NewMembership {
     pub moved: Vec<String>,
 }
 
-/// Decides the members. Only `settings` can cause an error, which says why they do not show one cluster.
+/// Decides the members of the new cluster: the old voters, except those that are shown to have
+/// never started or whose peer URL is listed twice. Names and URLs from `settings` take precedence.
+///
+/// Only `settings` can cause an error, which says why they do not show one cluster.
 pub(crate) fn decide(
     stored: &OldMembership,
     settings: Option<&Settings>,
 ) -> Result<NewMembership, String> {
-    let (mut decided, mut taken) = (NewMembership::default(), BTreeSet::new());
-    let keeps_starts = stored.members.iter().any(|one| !one.client_urls.is_empty());
+    let (mut membership, mut used_urls) = (NewMembership::default(), BTreeSet::new());
+    // A member publishes its client URLs when it starts.
+    let db_records_starts = stored.members.iter().any(|member| !member.client_urls.is_empty());
     let voters: Option<BTreeSet<u64>> =
         stored.voters.as_ref().map(|voters| voters.iter().copied().collect_set());
-    for one in stored.members.iter().filter(|one| !one.peer_urls.is_empty()) {
-        let votes = voters.as_ref().map_or(!one.is_learner, |all| all.contains(&one.id.0));
+
+    for member in stored.members.iter().filter(|member| !member.peer_urls.is_empty()) {
+        let is_voter =
+            voters.as_ref().map_or(!member.is_learner, |voters| voters.contains(&member.id.0));
         // Only a learner that runs can be promoted.
-        let has_run = one.is_learner
-            || !one.name.is_empty()
-            || !one.client_urls.is_empty()
-            || stored.members_known_to_have_run.contains(&one.id);
-        let reason = if !votes && one.is_learner {
+        let has_run = member.is_learner
+            || !member.name.is_empty()
+            || !member.client_urls.is_empty()
+            || stored.members_known_to_have_run.contains(&member.id);
+        let reason = if !is_voter && member.is_learner {
             "it is a learner"
-        } else if !votes {
+        } else if !is_voter {
             "raft does not count this member as a voter"
         } else if !has_run
-            && (keeps_starts || stored.members_whose_start_would_be_in_wal.contains(&one.id))
+            && (db_records_starts
+                || stored.members_whose_start_would_be_in_wal.contains(&member.id))
         {
             "the member was added, but no input shows that it ever started"
-        } else if one.peer_urls.iter().any(|url| taken.contains(url)) {
+        } else if member.peer_urls.iter().any(|url| used_urls.contains(url)) {
             "the member's address is listed twice, which can happen after a restore by etcd 3.4"
         } else {
-            taken.extend(&one.peer_urls);
-            decided.members.push(Member { is_learner: false, ..one.clone() });
+            used_urls.extend(&member.peer_urls);
+            membership.members.push(Member { is_learner: false, ..member.clone() });
             continue;
         };
-        decided.dropped.push((one.clone(), reason));
+        membership.dropped.push((member.clone(), reason));
     }
+
     let (mut names, _) =
-        assign_unique_names(&decided.members.iter().map(|it| (it.id, it.clone())).collect_map());
-    for member in &mut decided.members {
+        assign_unique_names(&membership.members.iter().map(|it| (it.id, it.clone())).collect_map());
+    for member in &mut membership.members {
         member.name = names.remove(&member.id).unwrap_or_default();
     }
-    settings.map_or(Ok(()), |settings| decided.follow(settings))?;
-    Ok(decided)
+    settings.map_or(Ok(()), |settings| membership.apply_settings(settings))?;
+    Ok(membership)
 }
 
 impl OldMembership {
-    /// What a db says without a log.
+    /// Collects what a db says without a log. Its stored raft configuration is only used if it fits
+    /// the `members`.
     pub fn of_db(members: Vec<Member>, meta: &MetaRecords) -> Self {
-        let ids: BTreeSet<u64> = members.iter().map(|one| one.id.0).collect_set();
-        // A restore leaves the configuration of the old cluster in the db. From 3.6 on, a server has exactly the db's members.
-        let current = meta.conf_state.as_ref().filter(|conf| {
+        let ids: BTreeSet<u64> = members.iter().map(|member| member.id.0).collect_set();
+        // A restore leaves the configuration of the old cluster in the db. From 3.6 on, a server
+        // has exactly the db's members.
+        let current_conf = meta.conf_state.as_ref().filter(|conf| {
             let is_complete = conf.voters.len() + conf.learners.len() == ids.len();
             !conf.voters.is_empty()
                 && conf.voters.iter().all(|id| ids.contains(id))
                 && (is_complete || meta.storage_version.is_none())
         });
-        Self { members, voters: current.map(|conf| conf.voters.clone()), ..Self::default() }
+        Self { members, voters: current_conf.map(|conf| conf.voters.clone()), ..Self::default() }
     }
 
-    /// The members if no settings are given.
+    /// Decides the members of the new cluster without the settings of any node.
     pub fn default_new_membership(&self) -> NewMembership {
         decide(self, None).unwrap_or_default()
     }
 }
 
 impl NewMembership {
-    /// The members as `name=url,…`, sorted by name.
+    /// Formats the members as `name=url,…`, sorted by name.
     pub fn initial_cluster(&self) -> String {
         let mut members: Vec<&Member> = self.members.iter().collect();
-        members.stable_sort_by_key(|one| &one.name);
+        members.stable_sort_by_key(|member| &member.name);
         let pairs = members
             .into_iter()
-            .flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
+            .flat_map(|member| member.peer_urls.iter().map(|url| format!("{}={url}", member.name)));
         pairs.collect::<Vec<_>>().join(",")
     }
 
-    /// A sentence for each member that was dropped or moved.
+    /// Returns a sentence for each member that was dropped or moved.
     pub fn changes(&self) -> Vec<String> {
-        let dropped = self.dropped.iter().map(|(one, reason)| {
-            let known = [one.name.escape_debug().to_string(), one.peer_urls.join(" ")].join(" ");
-            format!("member {} ({}) is left out: {reason}", one.id, known.trim())
+        let dropped = self.dropped.iter().map(|(member, reason)| {
+            let name_and_urls =
+                [member.name.escape_debug().to_string(), member.peer_urls.join(" ")].join(" ");
+            format!("member {} ({}) is left out: {reason}", member.id, name_and_urls.trim())
         });
         dropped.chain(self.moved.iter().cloned()).collect()
     }
 
     /// The index of the member with this name, or else with these URLs.
     fn find(&self, address: &Address) -> Option<usize> {
-        let by_name = self.members.iter().position(|one| one.name == address.name);
-        by_name.or_else(|| self.members.iter().position(|one| address.has_urls_of(one)))
+        let by_name = self.members.iter().position(|member| member.name == address.name);
+        by_name.or_else(|| self.members.iter().position(|member| address.has_urls_of(member)))
     }
 
-    /// Takes names and URLs from `settings`. They add no member, because such a list may still have one that was removed.
-    fn follow(&mut self, settings: &Settings) -> Result<(), String> {
+    /// Gives the members the names and URLs from `settings`. They add no member, because such a
+    /// list may still have one that was removed. Fails if an address may be outdated because the
+    /// list is from when the node joined.
+    fn apply_settings(&mut self, settings: &Settings) -> Result<(), String> {
         let Settings { own, others, is_from_joining } = settings;
-        let mut places: BTreeMap<usize, &Address> =
+        let mut addresses: BTreeMap<usize, &Address> =
             others.iter().filter_map(|other| Some((self.find(other)?, other))).collect_map();
-        let Some(place) = self.find(own) else { return self.replace(settings, places.is_empty()) };
-        places.insert(place, own);
-        let stays = self.members.get(place).is_some_and(|one| own.has_urls_of(one));
+        let Some(index) = self.find(own) else {
+            return self.replace_members(settings, addresses.is_empty());
+        };
+        addresses.insert(index, own);
+
+        let keeps_own_urls = self.members.get(index).is_some_and(|member| own.has_urls_of(member));
         let has_others = self.members.len() > 1;
-        for (place, address) in places {
-            let Some(member) = self.members.get_mut(place) else { continue };
+        for (index, address) in addresses {
+            let Some(member) = self.members.get_mut(index) else { continue };
             if has_others && !address.has_urls_of(member) {
                 let (old, new) = (member.peer_urls.join(" "), address.urls.join(" "));
                 let name = &address.name;
-                if stays && *is_from_joining {
+                if keeps_own_urls && *is_from_joining {
                     return Err(format!(
                         "the address of {name} is {old} in the data, but {new} in the manifest. The manifest may still list the address from when this node joined. Specify the manifests of all nodes, or list all members of the new cluster"
                     ));
@@ -171,14 +189,16 @@ impl NewMembership {
         Ok(())
     }
 
-    /// For a node that is no stored voter: its settings must describe a wholly different cluster, which is not smaller.
-    fn replace(&mut self, settings: &Settings, is_different: bool) -> Result<(), String> {
+    /// Replaces all members by those in `settings`, for a node that is no stored voter. Fails
+    /// unless they describe a wholly different cluster that is not smaller. `is_different` says
+    /// that none of the other members in `settings` is a stored voter.
+    fn replace_members(&mut self, settings: &Settings, is_different: bool) -> Result<(), String> {
         let own = &settings.own;
         let others = settings.others.iter().filter(|_| !settings.is_from_joining);
-        let all: Vec<&Address> = others.chain([own]).collect();
-        let was_dropped = self.dropped.iter().any(|(one, _)| own.has_urls_of(one));
-        if !is_different || was_dropped || all.len() < self.members.len() {
-            let names: Vec<&str> = self.members.iter().map(|one| one.name.as_str()).collect();
+        let addresses: Vec<&Address> = others.chain([own]).collect();
+        let was_dropped = self.dropped.iter().any(|(member, _)| own.has_urls_of(member));
+        if !is_different || was_dropped || addresses.len() < self.members.len() {
+            let names: Vec<&str> = self.members.iter().map(|member| member.name.as_str()).collect();
             return Err(format!(
                 "{:?} was not a voting member of the old cluster: choose one of its voters ({}), or specify all members of the new \
                  cluster",
@@ -186,17 +206,18 @@ impl NewMembership {
                 names.join(", ")
             ));
         }
-        let new = all.iter().map(|one| Member {
+
+        let new = addresses.iter().map(|address| Member {
             id: MemberId(0),
-            name: one.name.clone(),
-            peer_urls: one.urls.clone(),
+            name: address.name.clone(),
+            peer_urls: address.urls.clone(),
             is_learner: false,
             client_urls: Vec::new(),
         });
         let old = std::mem::replace(&mut self.members, new.collect());
-        if all.len() > 1 {
+        if addresses.len() > 1 {
             self.dropped
-                .extend(old.into_iter().map(|one| (one, "the settings list other members")));
+                .extend(old.into_iter().map(|member| (member, "the settings list other members")));
         }
         Ok(())
     }
@@ -208,17 +229,19 @@ impl Address {
     }
 }
 
-/// Whether a member with this name can be written in an initial cluster, and as the name of a directory.
+/// Whether a member with this name can be written in an initial cluster, and as the name of a
+/// directory.
 pub(crate) fn is_usable(name: &str) -> bool {
-    name.len() <= LONGEST_NAME && !name.contains([',', '=', '/']) && !matches!(name, "." | "..")
+    name.len() <= MAX_NAME_BYTES && !name.contains([',', '=', '/']) && !matches!(name, "." | "..")
 }
 
-/// The name in commands for a member without a name.
+/// Returns the name that commands use for a member without one.
 pub(crate) fn unnamed(id: MemberId) -> String {
     format!("member-{id}")
 }
 
-/// How messages show a member without a name. A member gets its name when it first starts.
+/// Describes a member without a name by its id and its first peer URL, for messages. A member gets
+/// its name when it first starts.
 pub(crate) fn by_peer_url(member: &Member) -> String {
     match member.peer_urls.first() {
         Some(url) => format!("member {} ({})", member.id, url.escape_debug()),
@@ -230,19 +253,21 @@ fn numbered(name: &str, number: usize) -> String {
     format!("{name}-{number}")
 }
 
-/// A different name for each member, and the names that several of them have. The first member with a name keeps it.
+/// Gives each member a different name. Also returns the names that several members had. The first
+/// member with a name keeps it, and the others get a suffix such as `-2` that no member has.
 pub(crate) fn assign_unique_names(
     members: &BTreeMap<MemberId, Member>,
 ) -> (BTreeMap<MemberId, String>, BTreeSet<String>) {
-    let mut holders: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut name_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for member in members.values().filter(|member| !member.name.is_empty()) {
-        *holders.entry(&member.name).or_default() += 1;
+        *name_counts.entry(&member.name).or_default() += 1;
     }
-    let (mut names, mut last) = (BTreeMap::new(), BTreeMap::new());
+
+    let (mut names, mut last_numbers) = (BTreeMap::new(), BTreeMap::new());
     for member in members.values() {
-        let number: &mut usize = last.entry(member.name.as_str()).or_default();
+        let number: &mut usize = last_numbers.entry(member.name.as_str()).or_default();
         *number += 1;
-        while *number > 1 && holders.contains_key(numbered(&member.name, *number).as_str()) {
+        while *number > 1 && name_counts.contains_key(numbered(&member.name, *number).as_str()) {
             *number += 1;
         }
         let name = match *number {
@@ -254,6 +279,7 @@ pub(crate) fn assign_unique_names(
         };
         names.insert(member.id, name);
     }
-    let shared = holders.into_iter().filter(|(_, count)| *count > 1);
+
+    let shared = name_counts.into_iter().filter(|(_, count)| *count > 1);
     (names, shared.map(|(name, _)| name.to_owned()).collect_set())
 }

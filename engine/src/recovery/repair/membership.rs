@@ -1,7 +1,8 @@
 //! Repairs the list of members in a db, using raft's configuration.
 //!
-//! etcd 3.5.0 to 3.5.19 lost promotions of learners in the db, and restores by etcd 3.4 left members of the old cluster
-//! in it. etcd 3.6 trusts the db and refuses to start. Source: etcd issues 19557 and 20967.
+//! etcd 3.5.0 to 3.5.19 lost promotions of learners in the db, and restores by etcd 3.4 left
+//! members of the old cluster in it. etcd 3.6 trusts the db and refuses to start. Source: etcd
+//! issues 19557 and 20967.
 
 use std::{
     collections::BTreeMap,
@@ -39,13 +40,13 @@ pub enum Change {
 }
 
 impl Change {
-    /// The member.
+    /// Returns the id of the corrected member.
     pub fn member(self) -> MemberId {
         let (Change::Votes(id) | Change::Learns(id) | Change::Removed(id)) = self;
         id
     }
 
-    /// The stable word for scripts: what the member is by raft's configuration.
+    /// Returns what the member is by raft's configuration, as a stable word for scripts.
     pub fn as_str(self) -> &'static str {
         match self {
             Change::Votes(_) => "voter",
@@ -63,7 +64,8 @@ impl Serialize for Change {
         fields.end()
     }
 }
-/// Why the list of members cannot be repaired.
+
+/// The reason why the list of members cannot be repaired.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -95,6 +97,11 @@ pub enum Error {
     },
 }
 
+const OWNER_ONLY_FILE_MODE: u32 = 0o600;
+const OWNER_ONLY_DIR_MODE: u32 = 0o700;
+/// Reading one byte in this many touches every page of a memory map.
+const MIN_PAGE_BYTES: usize = 4096;
+
 /// The keys and values of the bucket of members.
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -103,10 +110,12 @@ type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 pub struct Plan {
     changes: Vec<Change>,
     committed: Committed,
+    /// The member's db, without its log applied.
     db: Opened,
     /// The member with its log. It stays open, so that a change of the copied files is noticed.
     whole: Opened,
     files: MemberFiles,
+    /// The corrected content of the bucket `members`.
     records: Records,
     access: Access,
 }
@@ -115,8 +124,8 @@ impl Plan {
     /// Compares the members in the db at `path` with raft's configuration at the db's last entry.
     ///
     /// # Errors
-    /// If the member cannot be opened, the log does not contain raft's configuration, or raft has a member that the db
-    /// does not list.
+    /// If the member cannot be opened, the log does not contain raft's configuration, or raft has a
+    /// member that the db does not list.
     pub fn new(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         let db = member::open(path, &Options { no_wal: true, ..options.clone() }, progress)?;
         let whole = member::open(path, options, progress)?;
@@ -124,9 +133,11 @@ impl Plan {
         // If the files changed, an error may only be a consequence of that.
         db.check().and_then(|()| whole.check())?;
         let (changes, records) = compared?;
+
         let files =
             whole.member_files().cloned().ok_or_else(|| Error::NoProof { path: path.into() })?;
-        // The repaired dir contains the whole log, so its server will show the same state as the member.
+        // The repaired dir contains the whole log, so its server will show the same state as the
+        // member.
         Ok(Self {
             changes,
             committed: whole.committed(),
@@ -138,6 +149,8 @@ impl Plan {
         })
     }
 
+    /// Compares the members in `db` with raft's configuration. Returns the corrections, and the
+    /// content of the bucket `members` with these applied.
     fn compare(
         path: &Path,
         db: &Opened,
@@ -145,33 +158,38 @@ impl Plan {
         progress: &dyn Progress,
     ) -> Result<(Vec<Change>, Records), Error> {
         let no_proof = || Error::NoProof { path: path.to_path_buf() };
-        let contained = {
+        let consistent_index = {
             let store = Store::new(db.database()?);
             crate::keyspace::schema::MetaRecords::read(&store)?
                 .0
                 .consistent_index
                 .ok_or_else(no_proof)?
         };
-        // Use raft's configuration at the time of the db, because a server applies later changes when it starts.
-        let then = Options { to: Some(contained), ..options.clone() };
-        let judged = member::open(path, &then, progress)?;
-        judged.check()?;
-        let conf = judged.wal_replay().map(|report| report.conf()).ok_or_else(no_proof)?;
+
+        // Use raft's configuration at the time of the db, because a server applies later changes
+        // when it starts.
+        let up_to_db = Options { to: Some(consistent_index), ..options.clone() };
+        let replayed = member::open(path, &up_to_db, progress)?;
+        replayed.check()?;
+        let conf = replayed.wal_replay().map(|report| report.conf()).ok_or_else(no_proof)?;
         if conf.voters.is_empty() {
             return Err(no_proof());
         }
+
         let store = Store::new(db.database()?);
-        let listed = members::members(&store)?.records;
-        let known = |id: u64| listed.iter().any(|member| member.id.0 == id);
-        if let Some(id) = conf.voters.iter().chain(&conf.learners).find(|id| !known(**id)) {
+        let db_members = members::members(&store)?.records;
+        let is_listed = |id: u64| db_members.iter().any(|member| member.id.0 == id);
+        if let Some(id) = conf.voters.iter().chain(&conf.learners).find(|id| !is_listed(**id)) {
             return Err(Error::Unlisted { member: MemberId(*id) });
         }
+
         let mut changes = Vec::new();
         let mut records = BTreeMap::new();
-        for mut member in listed {
+        for mut member in db_members {
             let id = member.id;
-            let (votes, learns) = (conf.voters.contains(&id.0), conf.learners.contains(&id.0));
-            match (votes, learns, member.is_learner) {
+            let (is_voter, is_learner) =
+                (conf.voters.contains(&id.0), conf.learners.contains(&id.0));
+            match (is_voter, is_learner, member.is_learner) {
                 (true, _, true) => changes.push(Change::Votes(id)),
                 (false, true, false) => changes.push(Change::Learns(id)),
                 (false, false, _) => {
@@ -180,24 +198,25 @@ impl Plan {
                 }
                 _ => {}
             }
-            member.is_learner = learns && !votes;
+            member.is_learner = is_learner && !is_voter;
             records.insert(id.to_string().into_bytes(), json::member(&member).into_bytes());
         }
         Ok((changes, records))
     }
 
-    /// The corrections, in the order of the db.
+    /// Returns the corrections, in the order of the db.
     pub fn changes(&self) -> &[Change] {
         &self.changes
     }
 
-    /// How much of the state of the repaired data dir is known to be committed.
+    /// Returns how much of the state of the repaired data dir is known to be committed.
     pub fn committed(&self) -> Committed {
         self.committed
     }
 
-    /// Writes the repaired data dir to `target`, which must not exist. It contains the db with the corrected members,
-    /// and unchanged copies of the log and the snapfiles. It appears complete or not at all.
+    /// Writes the repaired data dir to `target`, which must not exist. It contains the db with the
+    /// corrected members, and unchanged copies of the log and the snapfiles. It appears complete or
+    /// not at all.
     ///
     /// # Errors
     /// If writing fails, or an input file changed.
@@ -207,6 +226,7 @@ impl Plan {
         Ok(stage?.commit_new()?)
     }
 
+    /// Writes and syncs the repaired data dir under a temporary name next to `target`.
     fn stage(&self, target: &Path) -> Result<Stage, Error> {
         let db = self.db.database()?;
         let mut patch = Patch::new(&db)?;
@@ -216,49 +236,60 @@ impl Plan {
             &self.records,
         )?;
         let patched = patch.finish()?;
+
         let stage = Stage::directory(target)?;
-        let member = stage.path().join("member");
-        let (snap, wal) = (member.join("snap"), member.join("wal"));
-        for directory in [&member, &snap, &wal] {
-            make(directory)?;
+        let member_dir = stage.path().join("member");
+        let (snap, wal) = (member_dir.join("snap"), member_dir.join("wal"));
+        for directory in [&member_dir, &snap, &wal] {
+            create_dir(directory)?;
         }
-        let to = snap.join("db");
-        let mut file = create_file(&to, 0o600)?;
-        let kept = self.db.bytes().get(..usize::try_from(patched.offset).unwrap_or(usize::MAX));
+
+        let db_path = snap.join("db");
+        let mut file = create_file(&db_path, OWNER_ONLY_FILE_MODE)?;
+        let unchanged_bytes =
+            self.db.bytes().get(..usize::try_from(patched.offset).unwrap_or(usize::MAX));
         let written = file
-            .write_all(kept.unwrap_or_default())
+            .write_all(unchanged_bytes.unwrap_or_default())
             .and_then(|()| patched.write_pages(&mut file))
             .and_then(|()| patched.write_metas(&mut file));
-        written.map_err(IoError::at("write", &to))?;
-        sync_and_close(file, &to)?;
+        written.map_err(IoError::at("write", &db_path))?;
+        sync_and_close(file, &db_path)?;
+
         let segments = self.files.segments.iter().map(|(_, path)| (path, &wal));
         let snapfiles = self.files.snapfiles.iter().map(|(_, path)| (path, &snap));
         let received = self.files.received.iter().map(|(_, path)| (path, &snap));
         for (path, directory) in segments.chain(snapfiles).chain(received) {
             self.copy(path, &directory.join(path.file_name().unwrap_or_default()))?;
         }
-        for directory in [&snap, &wal, &member, stage.path()] {
+
+        for directory in [&snap, &wal, &member_dir, stage.path()] {
             sync_directory(directory)?;
         }
         Ok(stage)
     }
 
+    /// Copies one of the member's files to `to`, and syncs the copy.
     fn copy(&self, from: &Path, to: &Path) -> Result<(), Error> {
-        let unread = |source| member::Error::Open { path: from.to_path_buf(), source };
-        let source = self.whole.open_member_file(from, self.access).map_err(unread)?;
-        let mut file = create_file(to, 0o600)?;
+        let read_error = |source| member::Error::Open { path: from.to_path_buf(), source };
+        let source = self.whole.open_member_file(from, self.access).map_err(read_error)?;
+        let mut file = create_file(to, OWNER_ONLY_FILE_MODE)?;
         let written = file.write_all(source.bytes());
         if written.is_err() {
-            // An unreadable page of the source also fails the write, but only our own access records it.
-            std::hint::black_box(source.bytes().iter().step_by(4096).max());
+            // An unreadable page of the source also fails the write, but the source only records
+            // the fault if this process touches the page. So touch them all, to report the real
+            // cause.
+            std::hint::black_box(source.bytes().iter().step_by(MIN_PAGE_BYTES).max());
         }
-        source.check().map_err(unread)?;
+        source.check().map_err(read_error)?;
         written.map_err(IoError::at("write", to))?;
         Ok(sync_and_close(file, to)?)
     }
 }
 
-fn make(directory: &Path) -> Result<(), IoError> {
+fn create_dir(directory: &Path) -> Result<(), IoError> {
     use crate::base::os::DirBuilderExt as _;
-    fs::DirBuilder::new().mode(0o700).create(directory).map_err(IoError::at("create", directory))
+    fs::DirBuilder::new()
+        .mode(OWNER_ONLY_DIR_MODE)
+        .create(directory)
+        .map_err(IoError::at("create", directory))
 }

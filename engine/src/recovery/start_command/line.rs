@@ -5,15 +5,19 @@ use std::path::Path;
 use super::urls::{client_urls, listen_urls};
 use crate::{base::ids::MemberId, keyspace::schema::members};
 
-/// etcd's default quota in bytes: above this database size it refuses writes. Source: etcd `server/storage/quota.go`.
+/// etcd's default quota in bytes: above this database size it refuses writes. Source: etcd
+/// `server/storage/quota.go`.
 pub(crate) const DEFAULT_QUOTA: u64 = 2 << 30;
 
-/// Whether a server with this quota has room for writes. Its db grows by a few pages when it starts.
+/// Whether a server with this quota has room for writes. Leaves a margin of a sixteenth of the db,
+/// which grows by a few pages when the server starts.
 pub(crate) fn fits_quota(db_bytes: u64, quota_bytes: u64) -> bool {
     db_bytes.saturating_add(db_bytes / 16) < quota_bytes
 }
+
 /// The largest quota that etcd recommends, in bytes.
 const RECOMMENDED_QUOTA: u64 = 8 << 30;
+
 /// Flags that https URLs need, with placeholders for the operator's files.
 const PEER_CERTIFICATES: [(&str, &str); 3] = [
     ("--peer-cert-file", "/path/to/peer.crt"),
@@ -37,29 +41,32 @@ pub struct Node {
     pub peer_urls: Vec<String>,
 }
 
-/// What the command lines of all members of a cluster have in common.
+/// The settings that the command lines of all members of a cluster have in common.
 #[derive(Clone, Debug)]
 pub struct Start<'s> {
     /// The value of `--initial-cluster`.
     pub initial_cluster: &'s str,
-    /// The value of `--initial-cluster-token`, or `None` for a member that joins an existing cluster.
+    /// The value of `--initial-cluster-token`, or `None` for a member that joins an existing
+    /// cluster.
     pub token: Option<&'s str>,
     /// Size of the database in bytes, or 0 if unknown.
     pub db_bytes: u64,
+    /// The client URLs of each member.
     clients: Vec<(MemberId, Vec<String>)>,
 }
 
 impl<'s> Start<'s> {
-    /// Describes how to start `nodes`, which must include all members that share a host. `old` are the members in the
-    /// data: a new member keeps the client URLs of the old member with the same name.
+    /// Describes how to start `nodes`, which must include all members that share a host. `old` are
+    /// the members in the data: a new member keeps the client URLs of the old member with the same
+    /// name.
     pub fn new(nodes: &[Node], old: &[members::Member], initial_cluster: &'s str) -> Self {
         let clients = client_urls(nodes, old).into_iter();
         let clients = clients.map(|(node, urls)| (node.id, urls)).collect();
         Self { initial_cluster, token: None, db_bytes: 0, clients }
     }
 
-    /// The command line of `node`, one item per word. It has `quota_bytes`, the quota of the old
-    /// servers, if that is known and enough.
+    /// Returns the command line of `node`, one item per word. It sets `quota_bytes`, the quota of
+    /// the old servers, if that is known and enough. Otherwise it only sets a quota for a large db.
     pub fn words(
         &self,
         node: &Node,
@@ -67,9 +74,10 @@ impl<'s> Start<'s> {
         wal_dir: Option<&Path>,
         quota_bytes: Option<u64>,
     ) -> Vec<String> {
-        let found = self.clients.iter().find(|(id, _)| *id == node.id);
-        let clients = found.map_or(&[][..], |(_, urls)| urls);
+        let own_clients = self.clients.iter().find(|(id, _)| *id == node.id);
+        let clients = own_clients.map_or(&[][..], |(_, urls)| urls);
         let peers = &node.peer_urls;
+
         let mut words = vec!["etcd".to_owned()];
         let mut flag = |name: &str, value: &str| words.extend([name.to_owned(), value.to_owned()]);
         flag("--name", &node.name);
@@ -86,6 +94,7 @@ impl<'s> Start<'s> {
             Some(token) => flag("--initial-cluster-token", token),
             None => flag("--initial-cluster-state", "existing"),
         }
+
         for (urls, certificates) in
             [(&peers[..], PEER_CERTIFICATES), (clients, CLIENT_CERTIFICATES)]
         {
@@ -93,6 +102,7 @@ impl<'s> Start<'s> {
                 certificates.iter().for_each(|(name, placeholder)| flag(name, placeholder));
             }
         }
+
         let is_enough = |quota: &u64| fits_quota(self.db_bytes, *quota);
         if let Some(quota) = quota_bytes.filter(is_enough).or_else(|| quota(self.db_bytes)) {
             flag("--quota-backend-bytes", &quota.to_string());
@@ -101,7 +111,8 @@ impl<'s> Start<'s> {
     }
 }
 
-/// The quota for a database that is too large for etcd's default, or `None` if the default is enough.
+/// Returns the quota for a database that is too large for etcd's default, or `None` if the default
+/// is enough. It is 1.5 times the db in whole GiB, and at least [`RECOMMENDED_QUOTA`].
 fn quota(db_bytes: u64) -> Option<u64> {
     const GIB: u64 = 1 << 30;
     (db_bytes >= DEFAULT_QUOTA).then(|| {

@@ -11,90 +11,106 @@ use crate::{
 
 /// etcd's default port for clients.
 const CLIENT_PORT: u16 = 2379;
+/// The lowest port that a process may listen on without privileges.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// How many client URLs of a member are considered. A corrupted file may list any number.
-const MOST_URLS: usize = 16;
+const MAX_CLIENT_URLS: usize = 16;
 
-/// The URLs that etcd must listen on to be reachable under `urls`. It listens on IP addresses and `localhost` but on no
-/// other names. If one of them covers all addresses, the specific ones with the same port are dropped.
+/// Returns the URLs that etcd must listen on to be reachable under `urls`. It listens on IP
+/// addresses and `localhost` only, so any other name becomes `0.0.0.0`. If one URL covers all
+/// addresses, the specific ones with the same port are dropped.
 pub(super) fn listen_urls(urls: &[String]) -> Vec<String> {
-    let mut found: Vec<(String, Option<Endpoint>)> = Vec::new();
+    let mut listeners: Vec<(String, Option<Endpoint>)> = Vec::new();
     for url in urls {
         let endpoint = Endpoint::of(url).map(|(_, endpoint)| endpoint);
         let named = endpoint.filter(|endpoint| endpoint.address().is_none());
-        let one = match named {
+        let listener = match named {
             Some(Endpoint { scheme, port, .. }) => {
-                let all = Endpoint { scheme, host: "0.0.0.0".to_owned(), port };
-                (all.to_string(), Some(all))
+                let wildcard = Endpoint { scheme, host: "0.0.0.0".to_owned(), port };
+                (wildcard.to_string(), Some(wildcard))
             }
             None => (url.clone(), Endpoint::of(url).map(|(_, endpoint)| endpoint)),
         };
-        if !found.contains(&one) {
-            found.push(one);
+        if !listeners.contains(&listener) {
+            listeners.push(listener);
         }
     }
-    let all = |one: &Endpoint| one.address().is_some_and(|address| address.is_unspecified());
-    let covered = |one: &Endpoint| {
-        let others = found.iter().filter_map(|(_, other)| other.as_ref());
-        !all(one) && others.into_iter().any(|other| all(other) && other.port == one.port)
+
+    let is_wildcard =
+        |endpoint: &Endpoint| endpoint.address().is_some_and(|address| address.is_unspecified());
+    let is_covered = |endpoint: &Endpoint| {
+        let others = listeners.iter().filter_map(|(_, other)| other.as_ref());
+        !is_wildcard(endpoint)
+            && others.into_iter().any(|other| is_wildcard(other) && other.port == endpoint.port)
     };
-    let kept = found.iter().filter(|(_, one)| !one.as_ref().is_some_and(covered));
+    let kept = listeners.iter().filter(|(_, endpoint)| !endpoint.as_ref().is_some_and(is_covered));
     kept.map(|(url, _)| url.clone()).collect()
 }
 
-/// The client URLs of each member, sorted by the members' names.
+/// Chooses the client URLs of each member, so that they collide with no peer URL and with no other
+/// member on the same machine. The result is sorted by the members' names.
 pub(super) fn client_urls<'m>(
     members: &'m [Node],
     old: &[members::Member],
 ) -> Vec<(&'m Node, Vec<String>)> {
     let mut members: Vec<&Node> = members.iter().collect();
     members.stable_sort_by(|a, b| a.name.cmp(&b.name));
+
     let mut ports = Ports::default();
     for member in &members {
         let machine = hosts(&member.peer_urls);
         let peers = endpoints(&member.peer_urls);
-        ports.0.extend(peers.map(|endpoint| Taken {
+        ports.0.extend(peers.map(|endpoint| UsedPort {
             machine: machine.clone(),
             client_of: None,
             endpoint,
         }));
     }
-    let served = members.into_iter().map(|member| {
-        let known = old.iter().find(|old| !old.name.is_empty() && old.name == member.name);
-        (member, clients_of(member, known, &mut ports))
+
+    let assigned = members.into_iter().map(|member| {
+        let old_member = old.iter().find(|old| !old.name.is_empty() && old.name == member.name);
+        (member, assign_client_urls(member, old_member, &mut ports))
     });
-    served.collect()
+    assigned.collect()
 }
 
-/// The client URLs of `member`: those of the old member `known`, with its host replaced if the member has moved.
-fn clients_of(member: &Node, known: Option<&members::Member>, ports: &mut Ports) -> Vec<String> {
-    let own = hosts(&member.peer_urls);
+/// Chooses and reserves the client URLs of `member`. It keeps those of `old_member`, with the host
+/// replaced if the member has moved. Without any, it gets the default port on its first peer host.
+fn assign_client_urls(
+    member: &Node,
+    old_member: Option<&members::Member>,
+    ports: &mut Ports,
+) -> Vec<String> {
+    let own_hosts = hosts(&member.peer_urls);
     let peers: Vec<Endpoint> = endpoints(&member.peer_urls).collect();
-    let first = peers.first().cloned();
+    let first_peer = peers.first().cloned();
     // Prefer the port below a peer port, as in 2379 and 2380.
     let preferred: Vec<u16> = peers.iter().filter_map(|peer| peer.port.checked_sub(1)).collect();
+
     let mut urls = Vec::new();
-    for url in known.iter().flat_map(|known| &known.client_urls).take(MOST_URLS) {
+    for url in old_member.iter().flat_map(|old| &old.client_urls).take(MAX_CLIENT_URLS) {
         let Ok(parsed) = PeerUrl::parse(url) else { continue };
         let Some((_, mut endpoint)) = Endpoint::of(url) else {
             urls.push(parsed.to_string());
             continue;
         };
-        let before = known.map(|known| hosts(&known.peer_urls)).unwrap_or_default();
+        let old_hosts = old_member.map(|old| hosts(&old.peer_urls)).unwrap_or_default();
         let host = endpoint.machine();
-        if before.contains(&host)
-            && !own.contains(&host)
-            && let Some(moved) = &first
+        if old_hosts.contains(&host)
+            && !own_hosts.contains(&host)
+            && let Some(peer) = &first_peer
         {
-            endpoint.host.clone_from(&moved.host);
+            endpoint.host.clone_from(&peer.host);
         }
-        urls.push(ports.reserve(member, &own, &preferred, endpoint).to_string());
+        urls.push(ports.reserve(member, &own_hosts, &preferred, endpoint).to_string());
     }
+
     if urls.is_empty() {
-        let (scheme, host) = first
-            .map(|first| (first.scheme, first.host))
+        let (scheme, host) = first_peer
+            .map(|peer| (peer.scheme, peer.host))
             .unwrap_or_else(|| ("http".to_owned(), "localhost".to_owned()));
-        let usual = Endpoint { scheme, host, port: CLIENT_PORT };
-        urls.push(ports.reserve(member, &own, &preferred, usual).to_string());
+        let default_endpoint = Endpoint { scheme, host, port: CLIENT_PORT };
+        urls.push(ports.reserve(member, &own_hosts, &preferred, default_endpoint).to_string());
     }
     urls
 }
@@ -103,17 +119,17 @@ fn endpoints(urls: &[String]) -> impl Iterator<Item = Endpoint> {
     urls.iter().filter_map(|url| Endpoint::of(url)).map(|(_, endpoint)| endpoint)
 }
 
-/// The host name of each URL; hosts with several names get the same one.
+/// Returns the host of each URL, in the form of [`Endpoint::machine`].
 fn hosts(urls: &[String]) -> Vec<String> {
     endpoints(urls).map(|endpoint| endpoint.machine()).collect()
 }
 
 /// The ports in use on each host.
 #[derive(Default)]
-struct Ports(Vec<Taken>);
+struct Ports(Vec<UsedPort>);
 
 /// A port in use. Two members are on the same machine if their peer URLs have a host in common.
-struct Taken {
+struct UsedPort {
     machine: Vec<String>,
     /// The member whose clients use it. Several client URLs of one member may have the same port.
     client_of: Option<MemberId>,
@@ -121,8 +137,8 @@ struct Taken {
 }
 
 impl Ports {
-    /// Reserves `wanted` for clients of `member`. If the port is in use, takes another one, preferably one of
-    /// `preferred`.
+    /// Reserves `wanted` for the clients of `member`. If its port is in use, takes the first free
+    /// one among `preferred`, then above the highest port in use, and then below that.
     fn reserve(
         &mut self,
         member: &Node,
@@ -131,21 +147,28 @@ impl Ports {
         wanted: Endpoint,
     ) -> Endpoint {
         let preferred = preferred.iter().copied().filter(|port| *port > 0);
-        let most = self.0.iter().map(|taken| taken.endpoint.port).max().unwrap_or(CLIENT_PORT);
-        let above = most.checked_add(1).into_iter().flat_map(|next| next..=u16::MAX);
-        let candidates = [wanted.port].into_iter().chain(preferred).chain(above).chain(1024..most);
-        let with = |port| Endpoint { port, ..wanted.clone() };
+        let highest_port =
+            self.0.iter().map(|used| used.endpoint.port).max().unwrap_or(CLIENT_PORT);
+        let higher_ports = highest_port.checked_add(1).into_iter().flat_map(|next| next..=u16::MAX);
+        let candidates = [wanted.port]
+            .into_iter()
+            .chain(preferred)
+            .chain(higher_ports)
+            .chain(FIRST_UNPRIVILEGED_PORT..highest_port);
+
+        let with_port = |port| Endpoint { port, ..wanted.clone() };
         let is_free = |endpoint: &Endpoint| {
-            !self.0.iter().any(|taken| {
-                taken.endpoint.port == endpoint.port
-                    && taken.client_of != Some(member.id)
-                    && machine.iter().any(|host| taken.machine.contains(host))
-                    && taken.endpoint.conflicts_with(endpoint)
+            !self.0.iter().any(|used| {
+                used.endpoint.port == endpoint.port
+                    && used.client_of != Some(member.id)
+                    && machine.iter().any(|host| used.machine.contains(host))
+                    && used.endpoint.conflicts_with(endpoint)
             })
         };
-        let endpoint = candidates.map(with).find(is_free).unwrap_or(wanted);
+        let endpoint = candidates.map(with_port).find(is_free).unwrap_or(wanted);
+
         let (machine, client_of) = (machine.to_vec(), Some(member.id));
-        self.0.push(Taken { machine, client_of, endpoint: endpoint.clone() });
+        self.0.push(UsedPort { machine, client_of, endpoint: endpoint.clone() });
         endpoint
     }
 }
@@ -168,7 +191,7 @@ impl Endpoint {
         Some((url, endpoint))
     }
 
-    /// The host; all names for this machine are mapped to one.
+    /// Returns the host, with `localhost` replaced by `127.0.0.1` so that the two compare as equal.
     fn machine(&self) -> String {
         let host = if self.host == "localhost" { "127.0.0.1" } else { &self.host };
         host.to_owned()
@@ -179,10 +202,12 @@ impl Endpoint {
         if self.host == "localhost" { Some([127, 0, 0, 1].into()) } else { self.host.parse().ok() }
     }
 
-    /// Whether two servers on the same machine cannot both listen on these endpoints, given the same port.
+    /// Whether two servers on the same machine cannot both listen on these endpoints, given the
+    /// same port.
     fn conflicts_with(&self, other: &Self) -> bool {
-        let specific = |one: &Self| one.address().filter(|address| !address.is_unspecified());
-        !matches!((specific(self), specific(other)), (Some(one), Some(two)) if one != two)
+        let specific =
+            |endpoint: &Self| endpoint.address().filter(|address| !address.is_unspecified());
+        !matches!((specific(self), specific(other)), (Some(ours), Some(theirs)) if ours != theirs)
     }
 }
 
