@@ -1,4 +1,4 @@
-//! How far a file may expand. Without a bound, a small file could fill the disk.
+//! Limits how far a file may expand. Without a limit, a small file could fill the disk.
 
 use super::Error;
 use crate::{base::raw::Raw, formats::bolt::meta};
@@ -15,38 +15,44 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// For our own compressed snapshot, which has no highest size. A fixed ratio would refuse large backups of uniform values.
-    /// So the ratio grows with the file, and reaches the highest that zstd has, 32,768, at 256 KiB.
-    pub fn of_container(self) -> u64 {
+    /// The limit for our own compressed snapshot, which has no maximum size. A fixed ratio would
+    /// refuse large backups of uniform values, so the ratio grows with the file. At 256 KiB it
+    /// reaches zstd's best ratio, 32,768.
+    pub fn container_limit(self) -> u64 {
         // bbolt grows its file by 16 MiB, so even an empty db can end with that many zeros.
         self.given_bytes.unwrap_or((32 * MIB).max(self.stored_bytes.saturating_pow(2) / 8))
     }
 
-    /// For a tar or zip archive. Even a new data dir has 144 MB, most of them zeros.
-    pub fn of_archive(self) -> u64 {
+    /// The limit for a tar or zip archive. It is at least 1 GiB, because even a new data dir has
+    /// 144 MB, most of them zeros.
+    pub fn archive_limit(self) -> u64 {
         let by_ratio = self.stored_bytes.saturating_mul(1000).clamp(GIB, 64 * GIB);
         self.given_bytes.unwrap_or(by_ratio.max(self.stored_bytes))
     }
 
-    /// For a single file that another program has compressed.
-    pub fn of_stream(self) -> u64 {
-        self.of_container().min(self.of_archive())
+    /// The limit for a single file that another program has compressed.
+    pub fn stream_limit(self) -> u64 {
+        self.container_limit().min(self.archive_limit())
     }
 
-    /// For a JSON dump, which needs about four times its length in memory.
-    pub fn of_json(self) -> u64 {
+    /// The limit for a JSON dump, which needs about four times its length in memory.
+    pub fn json_limit(self) -> u64 {
         self.given_bytes.unwrap_or(256 * MIB)
     }
 
     /// Refuses `plain_bytes` if they are more than `most_bytes`.
-    pub fn require(self, plain_bytes: u64, most_bytes: u64) -> Result<(), Error> {
+    pub fn require_at_most(self, plain_bytes: u64, most_bytes: u64) -> Result<(), Error> {
         let bomb = Error::Bomb { stored_bytes: self.stored_bytes, most_bytes };
         if plain_bytes > most_bytes { Err(bomb) } else { Ok(()) }
     }
 
-    /// Refuses a file that goes on long after the database that its meta pages describe. bbolt allocates 16 MiB ahead, and a
-    /// crash can leave the pages of an unfinished commit.
-    pub fn require_near(self, db_bytes: Option<u64>, plain_bytes: u64) -> Result<(), Error> {
+    /// Refuses a file that goes on long after the database that its meta pages describe. bbolt
+    /// allocates 16 MiB ahead, and a crash can leave the pages of an unfinished commit.
+    pub fn require_near_db_size(
+        self,
+        db_bytes: Option<u64>,
+        plain_bytes: u64,
+    ) -> Result<(), Error> {
         match db_bytes.filter(|_| self.given_bytes.is_none()) {
             Some(db_bytes) if plain_bytes > db_bytes.saturating_add(db_bytes / 4 + 128 * MIB) => {
                 Err(Error::Endless { db_bytes, plain_bytes })

@@ -14,27 +14,29 @@ use crate::{base::progress::Silent, input::container::ReadAt};
 /// age authenticates each block of this many bytes on its own.
 const BLOCK_BYTES: u64 = 64 << 10;
 
-type Stored = BufReader<Cursor<'static, Arc<dyn ReadAt>>>;
+/// A reader of the encrypted bytes.
+type Ciphertext = BufReader<Cursor<'static, Arc<dyn ReadAt>>>;
 
 /// Reads the header of `file`.
-pub(super) fn header(file: &Arc<dyn ReadAt>) -> Result<Decryptor<Stored>, DecryptError> {
+pub(super) fn header(file: &Arc<dyn ReadAt>) -> Result<Decryptor<Ciphertext>, DecryptError> {
     Decryptor::new_buffered(BufReader::new(Cursor::new(Arc::clone(file), &Silent)))
 }
 
-/// The keys for one file. Only its first reader uses them, because a passphrase takes a second and 256 MiB.
-struct Unlocking {
+/// An identity that remembers the key of one file. Only the first reader of that file tries the
+/// `keys`, because a passphrase takes a second and 256 MiB.
+struct FileKeyCache {
     keys: Vec<Arc<dyn Identity + Send + Sync>>,
-    found: OnceLock<FileKey>,
+    file_key: OnceLock<FileKey>,
 }
 
-impl Identity for Unlocking {
+impl Identity for FileKeyCache {
     fn unwrap_stanza(&self, stanza: &Stanza) -> Option<Result<FileKey, DecryptError>> {
         self.unwrap_stanzas(std::slice::from_ref(stanza))
     }
 
     fn unwrap_stanzas(&self, stanzas: &[Stanza]) -> Option<Result<FileKey, DecryptError>> {
-        let found = match self.found.get() {
-            Some(found) => Ok(found),
+        let file_key = match self.file_key.get() {
+            Some(file_key) => Ok(file_key),
             None => {
                 if let Some(factor) = stanzas.iter().find_map(work_factor::of)
                     && let Err(error) = work_factor::require_memory(factor)
@@ -42,64 +44,68 @@ impl Identity for Unlocking {
                     return Some(Err(DecryptError::Io(error.into())));
                 }
                 let unwrapped = self.keys.iter().find_map(|key| key.unwrap_stanzas(stanzas))?;
-                unwrapped.map(|key| self.found.get_or_init(|| key))
+                unwrapped.map(|key| self.file_key.get_or_init(|| key))
             }
         };
-        Some(found.map(|key| FileKey::init_with_mut(|copy| *copy = *key.expose_secret())))
+        Some(file_key.map(|key| FileKey::init_with_mut(|copy| *copy = *key.expose_secret())))
     }
 }
 
-impl Unlocking {
-    /// `wrong` is the error if no key fits.
+impl FileKeyCache {
+    /// Starts to decrypt the file with this `header`. Returns `wrong_key_error` if no key fits.
     fn reader(
         &self,
-        header: Result<Decryptor<Stored>, DecryptError>,
-        wrong: Error,
-    ) -> Result<StreamReader<Stored>, Error> {
+        header: Result<Decryptor<Ciphertext>, DecryptError>,
+        wrong_key_error: Error,
+    ) -> Result<StreamReader<Ciphertext>, Error> {
         let reader = header.and_then(|it| it.decrypt(std::iter::once(self as &dyn Identity)));
         reader.map_err(|error| match error {
-            DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => wrong,
+            DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => wrong_key_error,
             DecryptError::InvalidHeader | DecryptError::InvalidMac => Error::Header,
-            DecryptError::Io(error) => damage(error, Error::Truncated),
+            DecryptError::Io(error) => as_damage(error, Error::Truncated),
             other => Error::Key(other.to_string()),
         })
     }
 }
 
 /// Returns `damage` for an error of the decryption. Errors of the file itself stay as they are.
-fn damage(error: io::Error, damage: Error) -> Error {
+fn as_damage(error: io::Error, damage: Error) -> Error {
     match error.into() {
         Error::Io(_) => damage,
         other => other,
     }
 }
 
+/// The plaintext of an age file, which can be read at any offset.
 pub(super) struct Decrypted {
     file: Arc<dyn ReadAt>,
-    unlocking: Unlocking,
-    /// The readers that no thread uses. The last one probably has the block in which the next read begins.
-    idle: Mutex<Vec<StreamReader<Stored>>>,
+    key_cache: FileKeyCache,
+    /// The readers that no thread uses. The last one probably has the block in which the next read
+    /// begins.
+    idle: Mutex<Vec<StreamReader<Ciphertext>>>,
     size: u64,
     bad_block: BadBlock,
 }
 
 impl Decrypted {
-    /// `wrong` is the error if none of the `keys` fits the `header` of `file`.
+    /// Prepares to decrypt `file`. Returns `wrong_key_error` if none of the `keys` fits its
+    /// `header`.
     pub fn open(
         file: Arc<dyn ReadAt>,
-        header: Result<Decryptor<Stored>, DecryptError>,
-        (keys, wrong): (Vec<Arc<dyn Identity + Send + Sync>>, Error),
+        header: Result<Decryptor<Ciphertext>, DecryptError>,
+        (keys, wrong_key_error): (Vec<Arc<dyn Identity + Send + Sync>>, Error),
         bad_block: BadBlock,
     ) -> Result<Self, Error> {
-        let unlocking = Unlocking { keys, found: OnceLock::new() };
-        let mut reader = unlocking.reader(header, wrong)?;
+        let key_cache = FileKeyCache { keys, file_key: OnceLock::new() };
+        let mut reader = key_cache.reader(header, wrong_key_error)?;
         let size =
-            match reader.seek(SeekFrom::End(0)).map_err(|error| damage(error, Error::Truncated)) {
+            match reader.seek(SeekFrom::End(0)).map_err(|error| as_damage(error, Error::Truncated))
+            {
                 // The content is shorter than the file, and zeros follow it.
                 Err(Error::Truncated) if bad_block == BadBlock::Zeroed => file.size(),
                 size => size?,
             };
-        Ok(Self { file, unlocking, idle: Mutex::new(vec![reader]), size, bad_block })
+        Ok(Self { file, key_cache, idle: Mutex::new(vec![reader]), size, bad_block })
     }
 }
 
@@ -110,16 +116,18 @@ impl ReadAt for Decrypted {
 
     fn read_into(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = idle().pop();
-        let new = || self.unlocking.reader(header(&self.file), Error::Header);
-        let mut reader = known.map_or_else(new, Ok)?;
+        let idle_reader = idle().pop();
+        let new_reader = || self.key_cache.reader(header(&self.file), Error::Header);
+        let mut reader = idle_reader.map_or_else(new_reader, Ok)?;
+
         while !buffer.is_empty() {
-            // A seek to the beginning of a block reads the end of the file, unless that block is already loaded.
-            let found = [offset | 1, offset]
+            // A seek to the beginning of a block reads the end of the file, unless that block is
+            // already loaded. Seeking to the odd offset first loads it.
+            let positioned = [offset | 1, offset]
                 .into_iter()
                 .try_for_each(|to| reader.seek(SeekFrom::Start(to)).map(drop));
-            let read = found.and_then(|()| reader.read(buffer));
-            let len = match read.map_err(|error| damage(error, Error::Tampered { offset })) {
+            let read = positioned.and_then(|()| reader.read(buffer));
+            let len = match read.map_err(|error| as_damage(error, Error::Tampered { offset })) {
                 Ok(0) | Err(Error::Tampered { .. }) if self.bad_block == BadBlock::Zeroed => {
                     io::repeat(0).take(BLOCK_BYTES - offset % BLOCK_BYTES).read(buffer)?
                 }
@@ -128,6 +136,7 @@ impl ReadAt for Decrypted {
             buffer = buffer.get_mut(len..).filter(|_| len > 0).ok_or(Error::Truncated)?;
             offset += len as u64;
         }
+
         idle().push(reader);
         Ok(())
     }

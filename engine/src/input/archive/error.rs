@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Maximum number of backups that an error names.
-const NAMED: usize = 100;
+const MAX_LISTED: usize = 100;
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,7 @@ pub enum Error {
         /// The error of the system call.
         source: io::Error,
     },
-    /// Not even the beginning of a compressed file can be read.
+    /// A compressed file is truncated or damaged, so what is needed from it cannot be read.
     #[error("the compressed file is truncated or damaged: {0}")]
     Undecodable(String),
     /// A small file holds so much that reading it could fill the disk or the memory.
@@ -90,7 +90,7 @@ pub enum Error {
     #[error("there is no etcd database in this file; {0}")]
     NoBackup(String),
     /// An archive has several backups, and the caller chose none.
-    #[error("the tar or zip file contains {}: {}", counted(names.len() as u64, "backup", "backups"), comma_list_up_to(names, NAMED))]
+    #[error("the tar or zip file contains {}: {}", counted(names.len() as u64, "backup", "backups"), comma_list_up_to(names, MAX_LISTED))]
     SeveralEntries {
         /// Their names.
         names: Vec<String>,
@@ -98,7 +98,7 @@ pub enum Error {
     /// An archive does not have the backup that the caller chose.
     #[error(
         "the tar or zip file contains no backup named {wanted:?}, only {}",
-        comma_list_up_to(names, NAMED)
+        comma_list_up_to(names, MAX_LISTED)
     )]
     NoSuchEntry {
         /// The caller's choice.
@@ -142,7 +142,8 @@ pub enum Error {
         /// An offset in the decrypted content.
         offset: u64,
     },
-    /// An encrypted file does not end with a valid last block. age cannot tell the two causes apart.
+    /// An encrypted file does not end with a valid last block. age cannot tell the two causes
+    /// apart.
     #[error("the encrypted file is truncated, or its last block was modified")]
     Truncated,
     /// The caller does not let the content of an encrypted backup go to a temporary file on a disk.
@@ -165,7 +166,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the problem of the machine behind `error`, which is of this type or comes from a system call.
+    /// Returns the problem of the machine behind `error`, which is of this type or comes from a
+    /// system call.
     pub(crate) fn fault_of(error: &(dyn std::error::Error + 'static)) -> Option<SystemFault> {
         match error.downcast_ref::<Self>() {
             Some(Self::Source(error)) => error.system_fault(),
@@ -178,8 +180,9 @@ impl Error {
         }
     }
 
-    /// Returns an error with the same message, because an I/O error cannot be cloned.
-    pub(super) fn repeated(&self) -> Self {
+    /// Returns an error with the same message and system fault. It stands in for `clone`, because
+    /// an I/O error cannot be cloned.
+    pub(super) fn duplicate(&self) -> Self {
         match self {
             Self::Interrupted(interrupted) => Self::Interrupted(*interrupted),
             Self::LongJson { most_bytes } => Self::LongJson { most_bytes: *most_bytes },
@@ -197,18 +200,19 @@ impl Error {
         matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
     }
 
-    /// Creates the error, and reports it to the current job.
+    /// Creates an [`Error::OutOfMemory`], and reports the shortage to the current job.
     pub(super) fn out_of_memory(why: String) -> Self {
         source::note_shortage(&why);
         Self::OutOfMemory(why)
     }
 
     /// Wraps the error of an object store, unless the caller interrupted it.
-    pub(super) fn of_store(error: io::Error) -> Self {
+    pub(super) fn from_store(error: io::Error) -> Self {
         error.downcast().map_or_else(Self::Store, Self::Interrupted)
     }
 
-    /// Whether an object store has the object, but does not hand out its bytes, as for an archived one.
+    /// Whether an object store has the object, but refuses to return its bytes, as it does for an
+    /// archived object.
     pub(crate) fn is_withheld(&self) -> bool {
         matches!(self, Self::Store(error) if error.kind() == io::ErrorKind::PermissionDenied)
     }
@@ -236,13 +240,13 @@ impl Error {
     }
 
     /// Whether a file could not be opened although its path is right, as on a failing disk.
-    pub(super) fn is_fault(&self) -> bool {
+    pub(super) fn is_open_fault(&self) -> bool {
         use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
         let Self::Source(source::Error::Open { source, .. }) = self else { return false };
         !matches!(source.kind(), NotFound | NotADirectory | PermissionDenied)
     }
 
-    /// Whether the archive is damaged.
+    /// Returns whether the archive is damaged.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,

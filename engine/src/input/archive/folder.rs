@@ -17,8 +17,8 @@ pub(crate) struct FolderListing {
     pub others: Vec<PathBuf>,
 }
 
-/// What to ask an object store for, where folders cost another request. Other listings always have
-/// the folders.
+/// What to list in an object store, where folders cost another request. Other listings always
+/// include the folders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listed {
     Files,
@@ -33,6 +33,7 @@ impl Unpacking {
         } else if let Some(tree) = self.unpacked_tree_containing(dir) {
             return tree.folder(dir);
         }
+
         let mut folder = match self.stores_for(dir)? {
             Some(stores) => {
                 let folders = match listed {
@@ -41,9 +42,9 @@ impl Unpacking {
                 };
                 FolderListing { files: stores.list(dir)?, folders, others: Vec::new() }
             }
-            None => local(dir)?,
+            None => list_local_dir(dir)?,
         };
-        folder.files.stable_sort_by(|one, other| one.path.cmp(&other.path));
+        folder.files.stable_sort_by(|left, right| left.path.cmp(&right.path));
         folder.folders.stable_sort();
         folder.others.stable_sort();
         Ok(folder)
@@ -58,17 +59,19 @@ impl Unpacking {
         {
             return file.map(Some);
         }
-        Ok(self.stores_for(path)?.map_or_else(|| local_file(path), |stores| stores.find(path))?)
+        Ok(self
+            .stores_for(path)?
+            .map_or_else(|| local_file_metadata(path), |stores| stores.find(path))?)
     }
 }
 
-fn local(dir: &Path) -> io::Result<FolderListing> {
+fn list_local_dir(dir: &Path) -> io::Result<FolderListing> {
     let mut folder = FolderListing::default();
     for entry in fs::read_dir(if dir.as_os_str().is_empty() { Path::new(".") } else { dir })? {
         let entry = entry?;
         let path = dir.join(entry.file_name());
         match entry.file_type()? {
-            kind if kind.is_file() => folder.files.extend(local_file(&path)?),
+            kind if kind.is_file() => folder.files.extend(local_file_metadata(&path)?),
             kind if kind.is_dir() => folder.folders.push(path),
             _ => folder.others.push(path),
         }
@@ -76,7 +79,8 @@ fn local(dir: &Path) -> io::Result<FolderListing> {
     Ok(folder)
 }
 
-fn local_file(path: &Path) -> io::Result<Option<Stored>> {
+/// Describes the regular file at `path`, or returns `None` if there is none.
+fn local_file_metadata(path: &Path) -> io::Result<Option<Stored>> {
     let metadata = match path.metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         metadata => metadata?,

@@ -1,4 +1,5 @@
-//! Hashes a snapshot while several threads unpack it. Afterwards, its bytes would have left the cache.
+//! Hashes a snapshot while several threads unpack it. A separate pass would find that its bytes
+//! have left the cache.
 
 use std::{
     collections::BTreeMap,
@@ -18,31 +19,34 @@ pub(super) struct Hashing<'f> {
     /// How many bytes to hash.
     len_bytes: u64,
     hints: &'f Sha256IntermediateStates,
-    state: Mutex<(Sha256Hasher, Early)>,
+    state: Mutex<(Sha256Hasher, EarlyPieces)>,
 }
 
-/// The length and the chain of each piece that came too early, by its offset.
-type Early = BTreeMap<u64, (usize, PrehashedSpans)>;
+/// The pieces that were written before those that precede them, by their offsets. Each has its
+/// length, and the spans that could already be hashed from the hints.
+type EarlyPieces = BTreeMap<u64, (usize, PrehashedSpans)>;
 
 impl<'f> Hashing<'f> {
     pub fn new(file: &'f File, len_bytes: u64, hints: &'f Sha256IntermediateStates) -> Self {
         Self { file, len_bytes, hints, state: Mutex::default() }
     }
 
-    /// Takes `bytes` that were written at `offset`. If it is not their turn, those without hints are read from the file later.
+    /// Hashes `bytes` that were written at `offset`. If earlier bytes are still missing, only the
+    /// spans with hints are hashed at once, and the rest is read back from the file later.
     pub fn add(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let len = self.len_bytes.saturating_sub(offset).min(bytes.len() as u64) as usize;
-        let chain = self.hints.chain(offset, &bytes[..len]);
-        let (hashed, early) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if offset != hashed.len_bytes() {
-            early.insert(offset, (len, chain));
+        let prehashed = self.hints.chain(offset, &bytes[..len]);
+        let (hasher, early) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if offset != hasher.len_bytes() {
+            early.insert(offset, (len, prehashed));
             return Ok(());
         }
-        hashed.add_chained(&bytes[..len], &chain);
-        while let Some((len, chain)) = early.remove(&hashed.len_bytes()) {
-            let mut bytes = vec![0; len - hashed.follow(&chain)];
-            self.file.read_exact_at(&mut bytes, hashed.len_bytes())?;
-            hashed.add(&bytes);
+
+        hasher.add_chained(&bytes[..len], &prehashed);
+        while let Some((len, prehashed)) = early.remove(&hasher.len_bytes()) {
+            let mut bytes = vec![0; len - hasher.follow(&prehashed)];
+            self.file.read_exact_at(&mut bytes, hasher.len_bytes())?;
+            hasher.add(&bytes);
         }
         Ok(())
     }

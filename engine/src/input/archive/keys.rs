@@ -44,38 +44,43 @@ impl fmt::Debug for Identities {
 }
 
 impl Identities {
-    /// The files from which keys were read.
+    /// Returns the files from which keys were read.
     pub fn files(&self) -> &[PathBuf] {
         &self.files
     }
 
-    /// Adds the keys in a file that `age-keygen` wrote. With the feature `ssh`, the file may be a private SSH key without
-    /// a passphrase. Blank lines, blanks around a line, any line end and a byte order mark do no harm.
+    /// Adds the keys in a file that `age-keygen` wrote. With the feature `ssh`, the file may be a
+    /// private SSH key without a passphrase. Blank lines, blanks around a line, any line end and a
+    /// byte order mark do no harm.
     ///
     /// # Errors
     /// If the file cannot be read or has no such key.
     pub fn add_file(&mut self, path: &Path) -> Result<(), Error> {
-        // Only capital letters, as `age-keygen` writes them: `age-secret-key-1.txt` is a likely name for a file.
+        // This matches only capital letters, as `age-keygen` writes them, because
+        // `age-secret-key-1.txt` is a likely name for a file.
         if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
             return Err(Error::Key(
                 "pass the name of an identity file, not the secret key itself".to_owned(),
             ));
         }
+
         self.files.push(path.to_path_buf());
-        let text = key_file(path)?;
+        let text = read_key_file(path)?;
         #[cfg(feature = "ssh")]
         {
-            let tidy = String::from_iter(edited::lines(&text).flat_map(|(_, line)| [line, "\n"]));
+            let normalised =
+                String::from_iter(edited::lines(&text).flat_map(|(_, line)| [line, "\n"]));
             if let Ok(key @ age::ssh::Identity::Unencrypted(_)) =
-                age::ssh::Identity::from_buffer(tidy.as_bytes(), None)
+                age::ssh::Identity::from_buffer(normalised.as_bytes(), None)
             {
                 self.keys.push(Arc::new(key));
                 return Ok(());
             }
         }
-        let identities =
+
+        let parse_identities =
             |line: &str| IdentityFile::from_buffer(line.as_bytes()).ok()?.into_identities().ok();
-        let keys = each_line(&text, identities).map_err(|problem| {
+        let keys = parse_key_lines(&text, parse_identities).map_err(|problem| {
             let or_ssh = if cfg!(feature = "ssh") { ", or a private SSH key without a passphrase" } else { "" };
             Error::Key(format!(
                 "{}: {problem}; expected the file that `age-keygen` writes, with keys starting with AGE-SECRET-KEY-{or_ssh}",
@@ -91,7 +96,8 @@ impl Identities {
         self.passphrase = Some(Arc::new(ask));
     }
 
-    /// The same keys, with the passphrase of `recipients` in place of a question to the user.
+    /// Returns the same keys, but never asks the user for a passphrase. It uses that of
+    /// `recipients`, if they have one.
     pub(crate) fn without_prompt(&self, recipients: Option<&Recipients>) -> Self {
         let mut identities = Self { passphrase: None, ..self.clone() };
         if let Some(passphrase) = recipients.and_then(|it| it.0.passphrase.clone()) {
@@ -100,6 +106,8 @@ impl Identities {
         identities
     }
 
+    /// Opens the plaintext of `file`, with a passphrase if its header demands one, and otherwise
+    /// with the keys.
     pub(super) fn decrypt(
         &self,
         file: Arc<dyn ReadAt>,
@@ -119,12 +127,13 @@ impl Identities {
     }
 }
 
-/// Those who can decrypt a file.
+/// The public keys, or the passphrase, for which a file is encrypted.
 #[derive(Clone)]
 pub struct Recipients(RecipientKeys);
 
 #[derive(Clone)]
 struct RecipientKeys {
+    /// Each recipient with the text of its public key, which is empty for a passphrase.
     keys: Vec<(String, Recipient)>,
     passphrase: Option<SecretString>,
 }
@@ -136,32 +145,32 @@ impl fmt::Debug for Recipients {
 }
 
 impl Recipients {
-    /// Parses public keys such as `age1…`; with the feature `ssh`, also `ssh-ed25519 …` and `ssh-rsa …`. Any other word is
-    /// the path of a file with one public key on each line.
+    /// Parses public keys such as `age1…`; with the feature `ssh`, also `ssh-ed25519 …` and
+    /// `ssh-rsa …`. Any other word is the path of a file with one public key on each line.
     ///
     /// # Errors
     /// If a word is neither. The error does not repeat it, because it may be a secret key.
     pub fn parse(words: &[String]) -> Result<Self, Error> {
-        let recipient = |text: &str| Some((text.to_owned(), recipient(text)?));
-        let mut all = Vec::new();
+        let recipient = |text: &str| Some((text.to_owned(), parse_public_key(text)?));
+        let mut keys = Vec::new();
         for (number, word) in (1..).zip(words) {
             if let Some(key) = recipient(edited::trimmed(word)) {
-                all.push(key);
+                keys.push(key);
                 continue;
             }
             require_existing_recipient_file(Path::new(word), number)?;
-            let text = key_file(word.as_ref())?;
-            all.extend(each_line(&text, recipient).map_err(|problem| {
+            let text = read_key_file(word.as_ref())?;
+            keys.extend(parse_key_lines(&text, recipient).map_err(|problem| {
                 Error::Key(format!(
                     "{word}: {problem}; expected one public key (age1…) on each line. \
                      `age-keygen -y FILE` prints the public key of an identity"
                 ))
             })?);
         }
-        Ok(Self(RecipientKeys { keys: all, passphrase: None }))
+        Ok(Self(RecipientKeys { keys, passphrase: None }))
     }
 
-    /// Everyone who knows `passphrase`.
+    /// Encrypts for everyone who knows `passphrase`.
     pub fn passphrase(passphrase: String) -> Self {
         let passphrase = SecretString::from(passphrase);
         let mut recipient = scrypt::Recipient::new(passphrase.clone());
@@ -170,7 +179,8 @@ impl Recipients {
         Self(RecipientKeys { keys, passphrase: Some(passphrase) })
     }
 
-    /// Tells one set of public keys from another, in whatever order they were given. It says nothing about a passphrase.
+    /// A hash that identifies the set of public keys, in whatever order they were given. It says
+    /// nothing about a passphrase.
     pub(crate) fn fingerprint(&self) -> String {
         let keys = set_of(self.0.keys.iter().map(|(text, _)| text.as_str()));
         Digest::of(Vec::from_iter(keys).join("\n").as_bytes()).to_string()
@@ -185,8 +195,9 @@ impl Recipients {
         self.encrypt_with_label(None, out, write)
     }
 
-    /// Like [`Recipients::encrypt`], and puts `label` into the header, where [`public_label`](super::public_label) reads it
-    /// without a key. The label must be printable ASCII without spaces. age allows none beside a passphrase.
+    /// Like [`Recipients::encrypt`], and puts `label` into the header, where
+    /// [`public_label`](super::public_label) reads it without a key. The label must be printable
+    /// ASCII without spaces. age allows none beside a passphrase.
     pub(crate) fn encrypt_with_label<T>(
         &self,
         label: Option<String>,
@@ -197,9 +208,12 @@ impl Recipients {
         if has_passphrase {
             work_factor::require_memory(work_factor::USUAL)?;
         }
+
+        // Only the first recipient writes the label.
         let mut label = label.filter(|_| !has_passphrase);
         let keys = self.0.keys.iter().map(|(_, key)| Labelled { key, label: label.take() });
         let keys = Vec::from_iter(keys);
+
         let encryptor = Encryptor::with_recipients(keys.iter().map(|it| it as &dyn age::Recipient));
         let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
         let written = write(&mut out)?;
@@ -208,7 +222,8 @@ impl Recipients {
     }
 }
 
-/// Adds a stanza that age ignores. It cannot be a recipient of its own, because post-quantum keys do not mix with others.
+/// A recipient that also writes the label, as a stanza that age ignores. The label cannot be a
+/// recipient of its own, because post-quantum keys do not mix with others.
 struct Labelled<'k> {
     key: &'k Recipient,
     label: Option<String>,
@@ -230,7 +245,7 @@ impl age::Recipient for Labelled<'_> {
 }
 
 #[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
-fn recipient(word: &str) -> Option<Recipient> {
+fn parse_public_key(word: &str) -> Option<Recipient> {
     #[cfg(feature = "ssh")]
     if let Ok(key) = word.parse::<age::ssh::Recipient>() {
         return Some(Arc::new(key));
@@ -241,8 +256,9 @@ fn recipient(word: &str) -> Option<Recipient> {
     Some(Arc::new(word.parse::<age::x25519::Recipient>().ok()?))
 }
 
-/// Parses a file with one key on each line. The error names a line by its number, because its text may be a secret.
-fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>, String> {
+/// Parses a file with one key on each line. The error names a line by its number, because its text
+/// may be a secret.
+fn parse_key_lines<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>, String> {
     let keys = edited::lines(text).map(|(number, line)| {
         parse(line).ok_or_else(|| format!("line {number} is not a valid key"))
     });
@@ -250,8 +266,8 @@ fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>,
     if keys.is_empty() { Err("the file contains no key".to_owned()) } else { Ok(keys) }
 }
 
-/// The path may be a secret key that was passed by mistake, so an error only repeats the part of it
-/// that is known to exist.
+/// Fails unless `path` exists. The path may be a secret key that was passed by mistake, so an error
+/// only repeats the part of it that is known to exist.
 fn require_existing_recipient_file(path: &Path, recipient_number: usize) -> Result<(), Error> {
     let Err(error) = path.metadata() else { return Ok(()) };
 
@@ -269,7 +285,8 @@ fn require_existing_recipient_file(path: &Path, recipient_number: usize) -> Resu
     )))
 }
 
-fn key_file(path: &Path) -> Result<String, Error> {
+/// Reads a file of keys. A system fault gets its own error, because the file may be valid.
+fn read_key_file(path: &Path) -> Result<String, Error> {
     match edited::read_text(path) {
         Ok(text) => Ok(text),
         Err(error) if Error::fault_of(&error).is_some() => {

@@ -34,7 +34,8 @@ pub(crate) struct PackedMember {
 }
 
 impl PackedMember {
-    /// `name` is that of the member dir in `archive`.
+    /// Creates the member whose member dir is the entry `name` of `archive`, and registers it with
+    /// `unpacking`, so that it can be opened again without unpacking.
     pub(super) fn new(
         archive: Archive,
         (name, files): (&str, BTreeMap<String, Spool>),
@@ -42,10 +43,11 @@ impl PackedMember {
         unpacking: &Unpacking,
     ) -> Arc<Self> {
         let (dir, (_, kind)) = (archive.path().join(name), names::data_dir(name));
-        let tree = PackedTree::new(archive.path(), (names::top(name), files), unpacking);
+        let tree = PackedTree::new(archive.path(), (names::root_dir(name), files), unpacking);
         let wanted = unpacking.entry.clone();
         let member =
             Arc::new(Self { archive, wanted, kind, dir, tree, checked, remarks, unapplied });
+
         let mut members = unpacking.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.retain(|member| member.strong_count() > 0);
         members.push(Arc::downgrade(&member));
@@ -57,20 +59,22 @@ impl PackedMember {
         Located { path, db, member: Some((self.kind, self.dir.clone())) }
     }
 
+    /// Describes the archive that this member came from. The result keeps the member's files alive.
     pub fn unpacked(self: Arc<Self>) -> Unpacked {
-        let plain = Unpacked::of(self.archive.clone(), Some(self.archive.kind()));
+        let defaults = Unpacked::of(self.archive.clone(), Some(self.archive.kind()));
         Unpacked {
             checked: self.checked.clone(),
             unpack_findings: self.remarks.clone(),
             unapplied_sources: self.unapplied.clone(),
             member: Some(self),
-            ..plain
+            ..defaults
         }
     }
 }
 
 impl Unpacking {
-    /// The member in the archive at `path`, if it is still unpacked and the archive has not changed.
+    /// The member in the archive at `path`, if it is still unpacked and the archive has not
+    /// changed.
     pub(crate) fn cached_packed_member(&self, path: &Path) -> Option<Arc<PackedMember>> {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner).clone();
         members.iter().rev().filter_map(Weak::upgrade).find(|member| {
@@ -79,7 +83,8 @@ impl Unpacking {
         })
     }
 
-    /// Unpacks the member in the file at `path`. Returns `None` if that is no archive with a member.
+    /// Unpacks the member in the file at `path`. Returns `None` if that is no archive with a
+    /// member, and fails if the member's part of the archive is damaged.
     pub(crate) fn unpack_member(
         &self,
         path: &Path,

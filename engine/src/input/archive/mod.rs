@@ -1,9 +1,18 @@
-//! Opens backups that are compressed, encrypted or in an archive, or that come from standard input or an object store.
+//! Opens backups that are compressed, encrypted or in an archive, or that come from standard input
+//! or an object store.
 //!
-//! An [`Archive`] is recognised by its content. [`Archive::container`] reads our own compressed snapshots at random.
-//! [`Archive::unpack`] writes the backup in any archive to unnamed temporary files, which the modules above read like all
-//! others: `walk` removes the layers, and `contents` chooses among the files inside. This module does not know what the records
-//! of a database mean.
+//! An [`Archive`] is recognised by its content. [`Archive::container`] reads our own compressed
+//! snapshots at random. [`Archive::unpack`] writes the backup in any archive to unnamed temporary
+//! files, which the modules above read like all others: `walk` removes the layers, and `contents`
+//! chooses among the files inside. This module does not know what the records of a database mean.
+//!
+//! These terms recur:
+//!
+//! - A *layer* is one wrapping of a file: compression, encryption, tar, zip or damage in transit.
+//! - An *entry* is a file in a tar or zip archive.
+//! - The *head* of a file is its first bytes, by which its format is recognised.
+//! - A *series* is a backup of many files: a continuous archive, or full snapshots and deltas.
+//! - *Stored* bytes are those of the file itself, and *plain* bytes are those that it unpacks to.
 
 mod bounds;
 mod compression;

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use crate::input::datadir::{Kind, MemberFile};
 
-/// Appends the name of an entry to that of its archive, without `.`, `..`, control characters and needless slashes.
-pub(super) fn joined(outer: &str, entry: &[u8]) -> String {
-    const LONGEST: usize = 4096;
-    let entry = String::from_utf8_lossy(entry.get(..LONGEST).unwrap_or(entry));
+/// Appends the name of an entry to that of its archive, without `.`, `..`, control characters and
+/// needless slashes.
+pub(super) fn join_entry(outer: &str, entry: &[u8]) -> String {
+    const MAX_NAME_BYTES: usize = 4096;
+    let entry = String::from_utf8_lossy(entry.get(..MAX_NAME_BYTES).unwrap_or(entry));
     let entry = entry.replace(char::is_control, "?");
     let parts = outer.split('/').chain(entry.split('/'));
     parts.filter(|part| !matches!(*part, "" | "." | "..")).collect::<Vec<_>>().join("/")
@@ -19,7 +20,8 @@ pub(super) fn is_within(name: &str, outer: &str) -> bool {
     outer.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// An entry that has the name of a file in a continuous archive, or in a folder of etcd-backup-restore.
+/// An entry that has the name of a file in a continuous archive, or in a folder of
+/// etcd-backup-restore.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SeriesFile<'n> {
     /// The folder of the series, or of the run if the caller means that.
@@ -29,27 +31,33 @@ pub(super) struct SeriesFile<'n> {
 }
 
 impl<'n> SeriesFile<'n> {
-    /// A file that is `wanted` by its own name is read alone.
+    /// Splits the entry `name` into its series and its path in that series. Returns `None` if it
+    /// belongs to none, or if it is `wanted` by its own name and so is read alone.
     pub fn of(name: &'n str, wanted: Option<&str>) -> Option<Self> {
-        let is_wanted = |name: &str| wanted.is_some_and(|wanted| is_meant(name, wanted));
+        let is_wanted = |name: &str| wanted.is_some_and(|wanted| matches_wanted(name, wanted));
         let parts = Vec::from_iter(name.split('/'));
-        let length =
+        // The length of the first `count` parts with their slashes, and the path that they form.
+        let prefix_len =
             |count: usize| parts.iter().take(count).map(|part| part.len() + 1).sum::<usize>();
-        let outer = |count: usize| name.get(..length(count).saturating_sub(1));
-        let (named, skipped) = match parts.split_last()?.1.iter().rposition(|part| is_run(part)) {
-            Some(run) => (run + usize::from(is_wanted(outer(run + 1)?)), run),
-            None => {
-                let link = parts.iter().position(|part| is_link(part))?;
-                let is_layout =
-                    |part: &str| matches!(part, "v1" | "v2") || part.starts_with("Backup-");
-                let is_top = |count: &usize| {
-                    !is_layout(parts[count - 1]) || outer(*count).is_some_and(is_wanted)
-                };
-                let top = (1..=link).rfind(is_top).unwrap_or(0);
-                (top, top)
-            }
-        };
-        Some(Self { series: outer(named)?, file: name.get(length(skipped)..)? })
+        let prefix = |count: usize| name.get(..prefix_len(count).saturating_sub(1));
+
+        // The series is the folder above the run dir, or above the folders of etcd-backup-restore's
+        // layout, unless the caller has named one of these.
+        let (series_parts, skipped_parts) =
+            match parts.split_last()?.1.iter().rposition(|part| is_run_dir(part)) {
+                Some(run) => (run + usize::from(is_wanted(prefix(run + 1)?)), run),
+                None => {
+                    let snapshot_index = parts.iter().position(|part| is_chain_snapshot(part))?;
+                    let is_layout_dir =
+                        |part: &str| matches!(part, "v1" | "v2") || part.starts_with("Backup-");
+                    let is_top = |count: &usize| {
+                        !is_layout_dir(parts[count - 1]) || prefix(*count).is_some_and(is_wanted)
+                    };
+                    let top = (1..=snapshot_index).rfind(is_top).unwrap_or(0);
+                    (top, top)
+                }
+            };
+        Some(Self { series: prefix(series_parts)?, file: name.get(prefix_len(skipped_parts)..)? })
             .filter(|_| !is_wanted(name))
     }
 }
@@ -58,13 +66,15 @@ fn is_number(text: &str) -> bool {
     text.parse::<u64>().is_ok()
 }
 
-/// The modules above read these names. Here it is enough to keep the files together.
-fn is_run(name: &str) -> bool {
+/// Whether `name` looks like a run dir of a continuous archive. The modules above parse such names;
+/// here it is enough to keep the files together.
+fn is_run_dir(name: &str) -> bool {
     let format = name.strip_prefix("etcdsnap").and_then(|rest| rest.split_once("-run"));
     format.is_some_and(|(format, rest)| is_number(format) && !rest.contains('.'))
 }
 
-fn is_link(name: &str) -> bool {
+/// Whether `name` is that of a full or delta snapshot of etcd-backup-restore.
+fn is_chain_snapshot(name: &str) -> bool {
     let fields = Vec::from_iter(name.split('.').next().unwrap_or_default().split('-'));
     matches!(fields[..], ["Full" | "Incr", first, last, time] if [first, last, time].into_iter().all(is_number))
 }
@@ -78,44 +88,49 @@ pub(super) fn data_dir(member: &str) -> (&str, Kind) {
     (if name.is_empty() { "." } else { name }, kind)
 }
 
-/// The data dir of the member dir `member`, or that itself if it has another name.
-pub(super) fn top(member: &str) -> &str {
+/// The data dir of the member dir `member`, or `member` itself if it is not called `member`. Unlike
+/// [`data_dir`], this gives the empty name for the root of the archive.
+pub(super) fn root_dir(member: &str) -> &str {
     if member == "member" { "" } else { member.strip_suffix("/member").unwrap_or(member) }
 }
 
-/// Whether the segments of `log` can be the separate WAL dir of the db in `member`. Otherwise one of them was set aside in the
-/// other's data dir. Both are named as by [`MemberFile::of`].
-pub(super) fn may_be_wal_dir(log: &str, member: &str) -> bool {
-    let is_inside = |inner: &str, outer: &str| top(outer) != outer && is_within(inner, top(outer));
-    let has_its_name =
-        log == top(member) || log.rsplit('/').next().is_some_and(|it| it.contains("wal"));
-    !is_inside(member, log) && (!is_inside(log, member) || has_its_name)
+/// Whether the segments of `wal_dir` can be the separate WAL dir of the db in `member`. Otherwise
+/// one of them was set aside in the other's data dir. Both are named as by [`MemberFile::of`].
+pub(super) fn may_be_wal_dir(wal_dir: &str, member: &str) -> bool {
+    let is_inside =
+        |inner: &str, outer: &str| root_dir(outer) != outer && is_within(inner, root_dir(outer));
+    let has_wal_dir_name = wal_dir == root_dir(member)
+        || wal_dir.rsplit('/').next().is_some_and(|it| it.contains("wal"));
+    !is_inside(member, wal_dir) && (!is_inside(wal_dir, member) || has_wal_dir_name)
 }
 
-/// Whether the caller means the file or member dir `name` by `wanted`, which may be only the end of its name.
-pub(super) fn is_meant(name: &str, wanted: &str) -> bool {
-    let wanted = joined("", wanted.as_bytes());
+/// Whether the caller means the file or member dir `name` by `wanted`, which may be only the end of
+/// its name.
+pub(super) fn matches_wanted(name: &str, wanted: &str) -> bool {
+    let wanted = join_entry("", wanted.as_bytes());
     let wanted = MemberFile::of(&wanted).map_or(&*wanted, |file| file.member);
-    let ends = |name: &str| {
+    let ends_with_wanted = |name: &str| {
         name.strip_suffix(wanted).is_some_and(|before| before.is_empty() || before.ends_with('/'))
     };
-    ends(name) || ends(data_dir(name).0)
+    ends_with_wanted(name) || ends_with_wanted(data_dir(name).0)
 }
 
 /// The extensions of compressed, encrypted and archived files.
-const PACKED: [&str; 12] =
+const PACKED_EXTENSIONS: [&str; 12] =
     ["age", "bz2", "gz", "lz4", "tar", "tbz2", "tgz", "txz", "xz", "z", "zip", "zst"];
 
-/// Whether the name of `path` promises a compressed, encrypted or archived file, such as `.gz`, `.tgz` or `.age`.
+/// Returns whether `path` has the extension of a compressed, encrypted or archived file, such as
+/// `.gz`, `.tgz` or `.age`.
 pub fn has_packed_extension(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default();
-    PACKED.iter().any(|packed| extension.eq_ignore_ascii_case(packed))
+    PACKED_EXTENSIONS.iter().any(|packed| extension.eq_ignore_ascii_case(packed))
 }
 
 /// The extension of `file` before those of packing and rotating, such as `log` for `cron.log.1.gz`.
 pub(crate) fn inner_extension(file: &str) -> Option<&str> {
-    let is_outer =
-        |part: &&str| PACKED.contains(part) || part.bytes().all(|byte| byte.is_ascii_digit());
+    let is_outer = |part: &&str| {
+        PACKED_EXTENSIONS.contains(part) || part.bytes().all(|byte| byte.is_ascii_digit())
+    };
     file.split_once('.')?.1.rsplit('.').find(|part| !is_outer(part))
 }
 

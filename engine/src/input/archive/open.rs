@@ -15,7 +15,7 @@ use super::{
     contents::{self, Contents, Kept},
     hashing::Hashing,
     is_local, is_url,
-    stream::{Cursor, STEP, copy, is_encrypted},
+    stream::{AGE_HEAD_BYTES, Cursor, STEP, copy, is_encrypted},
     transit::{self, Transit},
     walk::has_layer,
 };
@@ -72,13 +72,14 @@ pub struct Unpacked {
     pub manifest: Option<Manifest>,
     /// Its damage. The temporary file has zeros in place of lost pages.
     pub checked: Checked,
-    /// The temporary file, if it is in the directory that the caller chose and can get a name there.
+    /// The temporary file, if it is in the directory that the caller chose and can get a name
+    /// there.
     pub(crate) linkable_temp_file: Option<File>,
     /// The part of the temporary file that was hashed on the way.
     pub(crate) hashed_prefix: Sha256Hasher,
     /// The states of SHA-256 in its manifest. An outline has no use for them.
     pub(crate) sha256_intermediate_states: Sha256IntermediateStates,
-    /// Which entry was read, and what was undone.
+    /// Which entry was read, and which damage in transit was undone.
     pub(crate) unpack_findings: Vec<Finding>,
     /// All files, if the archive holds a member.
     pub(crate) member: Option<Arc<PackedMember>>,
@@ -89,6 +90,7 @@ pub struct Unpacked {
 }
 
 impl Unpacked {
+    /// Describes an archive without damage, a manifest or other entries.
     pub(super) fn of(archive: Archive, kind: Option<Kind>) -> Self {
         let (checked, hashed, hints, remarks) = Default::default();
         Self {
@@ -114,7 +116,8 @@ impl Unpacked {
 }
 
 impl Archive {
-    /// Opens a file, an object, or standard input for `-`. Returns `None` for a path that is not a file or cannot be opened.
+    /// Opens a file, an object, or standard input for `-`. Returns `None` for a path that is not a
+    /// file or cannot be opened.
     ///
     /// # Errors
     /// If the file cannot be read, or is encrypted and cannot be decrypted.
@@ -124,19 +127,21 @@ impl Archive {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let file = match unpacking.bytes(path, progress) {
-            Err(error) if is_local(path) && !error.is_fault() => return Ok(None),
+            Err(error) if is_local(path) && !error.is_open_fault() => return Ok(None),
             file => file?,
         };
         Self::of(path, file, unpacking).map(Some)
     }
 
+    /// Wraps the opened `file`, and prepares to decrypt it if it is encrypted.
     pub(super) fn of(
         path: &Path,
         file: Arc<dyn ReadAt>,
         unpacking: &Unpacking,
     ) -> Result<Self, Error> {
-        let decrypted =
-            is_encrypted(&file.read(0..64)?).then(|| unpacking.decrypt(&file)).transpose()?;
+        let decrypted = is_encrypted(&file.read(0..AGE_HEAD_BYTES)?)
+            .then(|| unpacking.decrypt(&file))
+            .transpose()?;
         Ok(Self {
             path: path.to_path_buf(),
             bounds: unpacking.bounds(file.size()),
@@ -146,8 +151,9 @@ impl Archive {
         })
     }
 
-    /// Downloads a compressed snapshot in an object store to a temporary file, for a caller that reads it several times.
-    /// It stays compressed and encrypted. Returns any other archive as it is.
+    /// Downloads a compressed snapshot in an object store to a temporary file, for a caller that
+    /// reads it several times. It stays compressed and encrypted. Returns any other archive as it
+    /// is.
     pub(crate) fn download_if_remote(
         self,
         unpacking: &Unpacking,
@@ -165,16 +171,17 @@ impl Archive {
         &self.path
     }
 
+    /// The decrypted bytes, or the stored ones if the file is not encrypted.
     pub(super) fn content(&self) -> &Arc<dyn ReadAt> {
         self.decrypted.as_ref().unwrap_or(&self.file)
     }
 
-    /// The bytes of the file as it is stored.
+    /// Returns the bytes of the file as it is stored.
     pub fn stored(&self) -> &dyn ReadAt {
         &*self.file
     }
 
-    /// [`Kind::Encrypted`] or [`Kind::Compressed`].
+    /// Returns [`Kind::Encrypted`] or [`Kind::Compressed`].
     pub fn kind(&self) -> Kind {
         if self.decrypted.is_some() { Kind::Encrypted } else { Kind::Compressed }
     }
@@ -185,9 +192,9 @@ impl Archive {
     /// Those of [`Container::open`], and [`Error::Bomb`].
     pub fn container(&self) -> Result<Option<Container>, Error> {
         let container = Container::open(Arc::clone(self.content()))?;
-        self.bounds.require(
+        self.bounds.require_at_most(
             container.as_ref().map_or(0, Container::plain_bytes),
-            self.bounds.of_container(),
+            self.bounds.container_limit(),
         )?;
         Ok(container)
     }
@@ -200,13 +207,14 @@ impl Archive {
         Ok(self.file.check()?)
     }
 
-    /// Unpacks the backup to a temporary file, if possible in `directory`. Of a member, it returns the db alone, which is empty
-    /// if there is none. A continuous archive or a folder with deltas gives no bytes either: `member::open` builds their state.
-    /// Returns `None` for a local file that has nothing to unpack.
+    /// Unpacks the backup to a temporary file, if possible in `directory`. Of a member, it returns
+    /// the db alone, which is empty if there is none. A continuous archive or a folder with deltas
+    /// gives no bytes either: `member::open` builds their state. Returns `None` for a local file
+    /// that has nothing to unpack.
     ///
     /// # Errors
-    /// If the file cannot be read or decrypted, changes meanwhile, expands too far or does not hold exactly one backup, or if
-    /// the temporary file cannot be written.
+    /// If the file cannot be read or decrypted, changes meanwhile, expands too far or does not hold
+    /// exactly one backup, or if the temporary file cannot be written.
     pub fn unpack(
         self,
         unpacking: &Unpacking,
@@ -219,6 +227,7 @@ impl Archive {
             Some(container) if container.has_sound_ends() => Vec::new(),
             _ => head_unless_whole(content)?,
         };
+        // Damage in transit must be undone first, which only a walk does.
         container.take_if(|_| Transit::of(&head).is_some());
         let hints = container
             .as_ref()
@@ -226,6 +235,7 @@ impl Archive {
             .transpose()?
             .flatten()
             .unwrap_or_default();
+
         let plain = Contents::plain;
         let (mut hashed, mut kind) = (Sha256Hasher::default(), Some(self.kind()));
         let Contents { kept, checked, remarks, mut unapplied } = if let Some(container) = &container
@@ -235,10 +245,11 @@ impl Archive {
                 decompress(container, &hints, &self.temp_file_policy, directory, progress)?;
             plain(spool, checked)
         } else if let Some(contents) =
-            self.contents(&head, unpacking, (directory, access), progress)?
+            self.unpack_layers(&head, unpacking, (directory, access), progress)?
         {
             contents
         } else {
+            // The file has no layer to remove, so it is at most copied.
             kind = kind.filter(|_| self.decrypted.is_some());
             let is_plain_file = kind.is_none() && unpacking.series_file(&self.path).is_none();
             if is_plain_file && is_local(&self.path) {
@@ -254,17 +265,20 @@ impl Archive {
             }
         };
         self.check()?;
+
+        // The names of entries become paths that continue that of the archive.
         for part in &mut unapplied {
             part.path = match part.path.as_os_str().is_empty() {
                 true => self.path.clone(),
                 false => self.path.join(&part.path),
             };
         }
+
         Ok(Some(match kept {
             Kept::File(spool) => {
                 let source = spool.source(&self.path, access)?;
                 let (manifest, linkable) =
-                    (container.and_then(|one| one.manifest().cloned()), spool.into_linkable());
+                    (container.and_then(|it| it.manifest().cloned()), spool.into_linkable());
                 (
                     source,
                     Unpacked {
@@ -306,48 +320,65 @@ impl Archive {
         }))
     }
 
-    /// Takes apart what another program has packed. Returns `None` if the file, which begins with `head`, has no such layer.
-    fn contents(
+    /// Unpacks what another program has packed, or joins the parts of a split snapshot. Returns
+    /// `None` if the file, which begins with `head`, is neither.
+    fn unpack_layers(
         &self,
         head: &[u8],
         unpacking: &Unpacking,
-        to: (Option<&Path>, Access),
+        destination: (Option<&Path>, Access),
         progress: &dyn Progress,
     ) -> Result<Option<Contents>, Error> {
         let content = &**self.content();
         if has_layer(head) {
             // A series in a file of a series could nest without end.
             let keeps_series = unpacking.series_file(&self.path).is_none();
-            return contents::unpack(content, (unpacking, keeps_series), to, progress).map(Some);
+            return contents::unpack(content, (unpacking, keeps_series), destination, progress)
+                .map(Some);
         }
-        let is_part =
+
+        let may_be_part =
             !head.is_empty() && db_bytes(head).is_none_or(|bytes| bytes >= content.size());
-        let parts = (is_part && is_local(&self.path)).then(|| transit::parts(&self.path)).flatten();
+        let parts = (may_be_part && is_local(&self.path))
+            .then(|| transit::split_parts(&self.path))
+            .flatten();
         parts.map_or(Ok(None), |parts| {
-            contents::join(parts, self.temp_file_policy.spool(to.0)?, to.1, progress)
+            contents::join(
+                parts,
+                self.temp_file_policy.spool(destination.0)?,
+                destination.1,
+                progress,
+            )
         })
     }
 }
 
-/// Reads the beginning of a file. Returns no bytes for a db or snapshot of the right length, which most files are.
+/// Reads the beginning of a file. Returns no bytes for a db or snapshot of the right length, which
+/// most files are.
 fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
-    let after = db_bytes(&file.read(0..FORMAT_DETECTION_BYTES)?)
+    const USUAL_PAGE_SIZE: u64 = 4096;
+
+    let extra_bytes = db_bytes(&file.read(0..FORMAT_DETECTION_BYTES)?)
         .and_then(|bytes| file.size().checked_sub(bytes));
-    let is_whole = after.is_some_and(|after| after == TRAILER as u64 || after % 4096 == 0);
+    let is_whole = extra_bytes.is_some_and(|extra_bytes| {
+        extra_bytes == TRAILER as u64 || extra_bytes % USUAL_PAGE_SIZE == 0
+    });
     if is_whole { Ok(Vec::new()) } else { file.read(0..STEP as u64) }
 }
 
-/// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
+/// Unpacks a compressed snapshot to a temporary file, if possible in `directory`. Also returns its
+/// damage, and the hash of all but its last 32 bytes, which stays empty without a `directory`.
 pub(crate) fn decompress(
     container: &Container,
     hints: &Sha256IntermediateStates,
-    plaintext: &TempFilePolicy,
+    policy: &TempFilePolicy,
     directory: Option<&Path>,
     progress: &dyn Progress,
 ) -> io::Result<(Spool, Checked, Sha256Hasher)> {
-    let mut spool = plaintext.spool(directory)?;
+    let mut spool = policy.spool(directory)?;
     spool.require_space(container.plain_bytes())?;
     progress.begin("unpack", container.plain_bytes());
+
     // Only a caller that keeps the file is sure to verify it.
     let hashed_bytes =
         directory.map_or(0, |_| container.plain_bytes().saturating_sub(TRAILER as u64));

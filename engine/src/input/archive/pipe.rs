@@ -32,35 +32,35 @@ impl Pipe {
         progress: &dyn Progress,
     ) -> Result<Spool, Error> {
         if let Some(error) = &self.error {
-            return Err(error.repeated());
+            return Err(error.duplicate());
         }
 
         let missing_bytes = STEP.saturating_sub(self.head.len()) as u64;
         append(StandardInput.take(missing_bytes), &mut self.head, progress)?;
         // A short stream has ended, so whoever opens the copy can say exactly what it is.
         let is_short = self.head.len() < STEP;
-        let most_bytes = if is_short || accepts_any || is_backup(&self.head) {
+        let most_bytes = if is_short || accepts_any || may_be_backup(&self.head) {
             u64::MAX
         } else if is_json(&self.head) {
-            bounds.of_json()
+            bounds.json_limit()
         } else {
-            let what = foreign(&self.head)
+            let format = foreign(&self.head)
                 .map_or_else(|| "data of an unknown format".to_owned(), |file| file.in_words());
-            return Err(Error::UnknownStream(what));
+            return Err(Error::UnknownStream(format));
         };
 
         let head = mem::take(&mut self.head);
-        let mut whole = head.as_slice().chain(StandardInput).take(most_bytes.saturating_add(1));
-        let copied = match copy(&mut whole, spool, progress) {
-            Ok(_) if whole.limit() == 0 => Err(Error::LongJson { most_bytes }),
+        let mut stream = head.as_slice().chain(StandardInput).take(most_bytes.saturating_add(1));
+        let copied = match copy(&mut stream, spool, progress) {
+            Ok(_) if stream.limit() == 0 => Err(Error::LongJson { most_bytes }),
             copied => copied,
         };
-        self.error = copied.as_ref().err().map(Error::repeated);
+        self.error = copied.as_ref().err().map(Error::duplicate);
         copied
     }
 }
 
 /// Whether `head` is the beginning of a packed file, or of a db that may have lost its meta pages.
-fn is_backup(head: &[u8]) -> bool {
+fn may_be_backup(head: &[u8]) -> bool {
     is_database(head) || has_bolt_page(head) || has_layer(head)
 }

@@ -1,7 +1,9 @@
-//! A backup of many files that lies in an archive: a continuous archive, or full snapshots with their deltas.
+//! A backup of many files that lies in an archive: a continuous archive, or full snapshots with
+//! their deltas.
 //!
-//! As long as something holds the series, [`Unpacking`] lists the path of the archive as if it were the folder of these files. They
-//! stay compressed and encrypted, and share one temporary file, because there can be more of them than a process may open.
+//! As long as something holds the series, [`Unpacking`] lists the path of the archive as if it were
+//! the folder of these files. They stay compressed and encrypted, and share one temporary file,
+//! because there can be more of them than a process may open.
 
 use std::{
     collections::BTreeMap,
@@ -28,23 +30,25 @@ pub(super) type AllSeries = Arc<Mutex<Vec<Weak<PackedMultiFileBackup>>>>;
 /// The files of a series while they are unpacked.
 pub(super) struct SeriesFiles {
     spool: Spool,
-    places: BTreeMap<PathBuf, Range<u64>>,
+    /// The bytes of each file in `spool`, by its path in the series.
+    ranges: BTreeMap<PathBuf, Range<u64>>,
 }
 
 impl SeriesFiles {
     pub fn new(spool: Spool) -> Self {
-        Self { spool, places: BTreeMap::new() }
+        Self { spool, ranges: BTreeMap::new() }
     }
 
     pub fn has_full_snapshot(&self) -> bool {
-        let mut names = self.places.keys().filter_map(|path| path.file_name());
+        let mut names = self.ranges.keys().filter_map(|path| path.file_name());
         names.any(|name| name.as_encoded_bytes().starts_with(b"Full-"))
     }
 
+    /// Appends the file `name` to the shared temporary file.
     pub fn add(&mut self, name: &str, content: impl Read) -> Result<(), Error> {
         let start = self.spool.stream_position()?;
         append(content, &mut self.spool, &Silent)?;
-        self.places.insert(name.into(), start..self.spool.stream_position()?);
+        self.ranges.insert(name.into(), start..self.spool.stream_position()?);
         Ok(())
     }
 }
@@ -56,16 +60,18 @@ pub(crate) struct PackedMultiFileBackup {
     /// The entry that the caller asked for.
     wanted: Option<String>,
     bytes: Pieces,
-    places: BTreeMap<PathBuf, Range<u64>>,
+    ranges: BTreeMap<PathBuf, Range<u64>>,
     pub unpack_findings: Vec<Finding>,
     pub unapplied_sources: Vec<UnappliedSource>,
 }
 
 impl PackedMultiFileBackup {
+    /// Finishes a series, and registers it with `unpacking`, so that its files can be opened by
+    /// their paths.
     pub(super) fn new(
         archive: Archive,
-        SeriesFiles { spool, places }: SeriesFiles,
-        (remarks, unapplied): (Vec<Finding>, Vec<UnappliedSource>),
+        SeriesFiles { spool, ranges }: SeriesFiles,
+        (unpack_findings, unapplied): (Vec<Finding>, Vec<UnappliedSource>),
         unpacking: &Unpacking,
     ) -> Result<Arc<Self>, Error> {
         let (bytes, wanted) =
@@ -74,13 +80,14 @@ impl PackedMultiFileBackup {
             archive,
             wanted,
             bytes,
-            places,
-            unpack_findings: remarks,
+            ranges,
+            unpack_findings,
             unapplied_sources: unapplied,
         });
-        let mut all = unpacking.series.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|series| series.strong_count() > 0);
-        all.push(Arc::downgrade(&series));
+
+        let mut registry = unpacking.series.lock().unwrap_or_else(PoisonError::into_inner);
+        registry.retain(|series| series.strong_count() > 0);
+        registry.push(Arc::downgrade(&series));
         Ok(series)
     }
 }
@@ -103,27 +110,29 @@ impl ReadAt for Entry {
 
 impl Unpacking {
     /// The series that `path` names or lies in, and the rest of the path.
-    pub(super) fn series_around<'p>(
+    pub(super) fn series_containing<'p>(
         &self,
         path: &'p Path,
     ) -> Option<(Arc<PackedMultiFileBackup>, &'p Path)> {
-        let all = self.series.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        all.iter().rev().filter_map(Weak::upgrade).find_map(|series| {
-            let within = path.strip_prefix(series.archive.path()).ok()?;
-            (series.wanted == self.entry).then_some((series, within))
+        let registry = self.series.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        registry.iter().rev().filter_map(Weak::upgrade).find_map(|series| {
+            let inner_path = path.strip_prefix(series.archive.path()).ok()?;
+            (series.wanted == self.entry).then_some((series, inner_path))
         })
     }
 
-    /// The series in the archive at `path`, if it is still unpacked and the archive has not changed.
+    /// The series in the archive at `path`, if it is still unpacked and the archive has not
+    /// changed.
     pub(crate) fn multi_file_backup_unpacked_from(
         &self,
         path: &Path,
     ) -> Option<Arc<PackedMultiFileBackup>> {
-        let (series, within) = self.series_around(path)?;
-        (within.as_os_str().is_empty() && series.archive.check().is_ok()).then_some(series)
+        let (series, inner_path) = self.series_containing(path)?;
+        (inner_path.as_os_str().is_empty() && series.archive.check().is_ok()).then_some(series)
     }
 
-    /// Unpacks the series in the file at `path`. Returns `None` if the file holds another kind of backup.
+    /// Unpacks the series in the file at `path`. Returns `None` if the file holds another kind of
+    /// backup.
     pub(crate) fn unpack_series(
         &self,
         path: &Path,
@@ -138,23 +147,23 @@ impl Unpacking {
 
     /// Opens a file of a series.
     pub(super) fn series_file(&self, path: &Path) -> Option<Arc<dyn ReadAt>> {
-        let (series, within) = self.series_around(path)?;
-        let place = series.places.get(within)?.clone();
-        Some(Arc::new(Entry(series, place)))
+        let (series, inner_path) = self.series_containing(path)?;
+        let range = series.ranges.get(inner_path)?.clone();
+        Some(Arc::new(Entry(series, range)))
     }
 
     /// Lists a folder of a series.
     pub(super) fn series_folder(&self, dir: &Path) -> Option<FolderListing> {
-        let (series, within) = self.series_around(dir)?;
+        let (series, inner_path) = self.series_containing(dir)?;
         let mut folder = FolderListing::default();
-        let from = series.places.range(within.to_owned()..);
-        for (name, place) in
-            from.map_while(|(name, place)| Some((name.strip_prefix(within).ok()?, place)))
+        let candidates = series.ranges.range(inner_path.to_owned()..);
+        for (name, range) in
+            candidates.map_while(|(name, range)| Some((name.strip_prefix(inner_path).ok()?, range)))
         {
             let mut parts = name.iter();
             let Some(path) = parts.next().map(|first| dir.join(first)) else { continue };
             if parts.next().is_none() {
-                folder.files.push(stored(path, place.end - place.start));
+                folder.files.push(stored(path, range.end - range.start));
             } else if folder.folders.last() != Some(&path) {
                 folder.folders.push(path);
             }
@@ -163,7 +172,7 @@ impl Unpacking {
     }
 }
 
-/// Describes a file of a series. Its name has the time that counts.
+/// Describes a file of a series. It gets no modification time, because the time in its name counts.
 pub(super) fn stored(path: PathBuf, bytes: u64) -> Stored {
     Stored { path, bytes, modified: Time::from_seconds(0) }
 }

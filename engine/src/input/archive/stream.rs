@@ -16,6 +16,9 @@ use crate::{
 /// How many bytes are read and written at a time.
 pub(super) const STEP: usize = 1 << 20;
 
+/// How many bytes [`is_encrypted`] and [`is_armoured`] are given to recognise a file.
+pub(super) const AGE_HEAD_BYTES: u64 = 64;
+
 /// Whether age encrypted the file.
 pub(crate) fn is_encrypted(head: &[u8]) -> bool {
     Magic::of(head) == Some(Magic::Age) || is_armoured(head)
@@ -24,7 +27,8 @@ pub(crate) fn is_encrypted(head: &[u8]) -> bool {
 /// The type of the stanza in an age header that holds a label.
 pub(super) const LABEL_STANZA: &str = "etcdsnap";
 
-/// The label of the encrypted file that begins with `head`. Nothing authenticates it until the file is decrypted.
+/// The label of the encrypted file that begins with `head`. Nothing authenticates it until the file
+/// is decrypted.
 pub(crate) fn public_label(head: &[u8]) -> Option<&[u8]> {
     let lines = head.strip_prefix(b"age-encryption.org/v1\n")?.split(|byte| *byte == b'\n');
     lines.take_while(|line| !line.starts_with(b"---")).find_map(|line| {
@@ -78,12 +82,12 @@ pub(super) fn append(
     out: &mut impl Write,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
-    let mut step = vec![0; STEP];
+    let mut buffer = vec![0; STEP];
     loop {
         progress.go_on()?;
-        match input.read(&mut step) {
+        match input.read(&mut buffer) {
             Ok(0) => return Ok(()),
-            Ok(len) => out.write_all(step.get(..len).unwrap_or_default())?,
+            Ok(len) => out.write_all(buffer.get(..len).unwrap_or_default())?,
             Err(error) if matches!(error.kind(), Interrupted | WouldBlock) => {}
             Err(error) => return Err(error.into()),
         }
@@ -99,7 +103,8 @@ impl Read for StandardInput {
     }
 }
 
-/// A stream of the caller. A socket reports its timeout as `WouldBlock`, which must end the copy.
+/// A stream that the caller provides. A socket reports its timeout as `WouldBlock`, which
+/// [`append`] would retry forever, so it becomes `TimedOut`.
 pub(super) struct BlockingStream<'s>(pub &'s mut dyn Read);
 
 impl Read for BlockingStream<'_> {
@@ -138,8 +143,8 @@ impl<F: std::ops::Deref<Target: ReadAt>> Seek for Cursor<'_, F> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let offset = match to {
             SeekFrom::Start(offset) => Some(offset),
-            SeekFrom::End(by) => self.file.size().checked_add_signed(by),
-            SeekFrom::Current(by) => self.offset.checked_add_signed(by),
+            SeekFrom::End(delta) => self.file.size().checked_add_signed(delta),
+            SeekFrom::Current(delta) => self.offset.checked_add_signed(delta),
         };
         self.offset = offset.ok_or(io::ErrorKind::InvalidInput)?;
         Ok(self.offset)

@@ -1,7 +1,8 @@
 //! A folder that lies in a tar or zip archive.
 //!
-//! Its files have no names on any disk. Their paths continue that of the archive, as in `etcd.tar.gz/member/snap/db`, and
-//! [`Unpacking`] lists and opens them as long as something holds the tree.
+//! Its files have no names on any disk. Their paths continue that of the archive, as in
+//! `etcd.tar.gz/member/snap/db`, and [`Unpacking`] lists and opens them as long as something holds
+//! the tree.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +32,8 @@ pub(crate) struct PackedTree {
 }
 
 impl PackedTree {
-    /// `root` and the keys of `files` are the names of entries in `archive`.
+    /// Creates a tree, and registers it with `unpacking`. `root` and the keys of `files` are the
+    /// names of entries in `archive`.
     pub(super) fn new(
         archive: &Path,
         (root, files): (&str, BTreeMap<String, Spool>),
@@ -51,10 +53,12 @@ impl PackedTree {
         Some(Source::open_file(&self.files.get(path)?.file, path, access).map(Source::private))
     }
 
+    /// Opens one of its files for reads at any offset.
     pub(super) fn pieces(&self, path: &Path) -> Option<Result<Pieces, source::Error>> {
         Some(Pieces::of_file(&self.files.get(path)?.file, path))
     }
 
+    /// Describes one of its files.
     pub(super) fn stored(&self, path: &Path) -> Option<Result<Stored, Error>> {
         let metadata = self.files.get(path)?.file.metadata();
         let stored = metadata.and_then(|it| {
@@ -73,6 +77,7 @@ impl PackedTree {
         paths
     }
 
+    /// Lists what lies directly in `dir`.
     pub(super) fn folder(&self, dir: &Path) -> Result<FolderListing, Error> {
         let mut folder = FolderListing::default();
         for path in self.children(dir) {
@@ -84,7 +89,7 @@ impl PackedTree {
         Ok(folder)
     }
 
-    /// As [`datadir::locate`].
+    /// Like [`datadir::locate`], for a path in this tree.
     pub fn locate(&self, path: &Path) -> Option<Located> {
         if self.files.contains_key(path) {
             return Some(Located::file(path));
@@ -111,12 +116,15 @@ impl Unpacking {
     /// The unpacked tree that `path` names or lies in.
     pub(crate) fn unpacked_tree_containing(&self, path: &Path) -> Option<Arc<PackedTree>> {
         let trees = self.trees.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let around = trees.iter().filter_map(Weak::upgrade).filter(|it| path.starts_with(&it.root));
+        let containing =
+            trees.iter().filter_map(Weak::upgrade).filter(|it| path.starts_with(&it.root));
         // An archive in an archive is a file of the outer tree, and the root of the inner one.
-        around.max_by_key(|tree| (tree.files.contains_key(path), !tree.children(path).is_empty()))
+        containing
+            .max_by_key(|tree| (tree.files.contains_key(path), !tree.children(path).is_empty()))
     }
 
-    /// Like [`Unpacking::tree`], but unpacks the entry if `path` continues that of a local archive.
+    /// Like [`Unpacking::unpacked_tree_containing`], but unpacks the entry if `path` continues that
+    /// of a local archive.
     pub(crate) fn unpack_tree_containing(
         &self,
         path: &Path,
@@ -125,14 +133,16 @@ impl Unpacking {
         if let Some(tree) = self.unpacked_tree_containing(path) {
             return Ok(Some(tree));
         }
-        let is_below_file = self.series_around(path).is_none()
+
+        let is_below_file = self.series_containing(path).is_none()
             && path.metadata().is_err_and(|it| it.kind() == std::io::ErrorKind::NotADirectory);
         let archive = path.ancestors().skip(1).find(|above| is_below_file && above.is_file());
         let entry = archive.and_then(|archive| Some((archive, path.strip_prefix(archive).ok()?)));
         entry.map_or(Ok(None), |(archive, entry)| self.unpack_tree(archive, entry, progress))
     }
 
-    /// Unpacks all below `entry` of the file at `path`. Returns `None` if that is no archive.
+    /// Unpacks everything below `entry` in the file at `path`. Returns `None` if that file is no
+    /// archive, and fails if the result would be incomplete.
     pub(crate) fn unpack_tree(
         &self,
         path: &Path,
@@ -143,12 +153,13 @@ impl Unpacking {
         if !has_layer(&archive.content().read(0..STEP as u64)?) {
             return Ok(None);
         }
-        let root = names::joined("", entry.as_os_str().as_encoded_bytes());
+
+        let root = names::join_entry("", entry.as_os_str().as_encoded_bytes());
         let keep_as = |name: &str| names::is_within(name, &root).then(|| name.to_owned());
         let extracted = extract(&**archive.content(), (&root, &keep_as), self, progress)?;
         archive.check()?;
-        let whole = || Ok(Some(PackedTree::new(path, (&root, extracted.files), self)));
-        extracted.incomplete.map_or_else(whole, Err)
+        let build_tree = || Ok(Some(PackedTree::new(path, (&root, extracted.files), self)));
+        extracted.incomplete.map_or_else(build_tree, Err)
     }
 
     /// Opens a file, which may be in an archive.

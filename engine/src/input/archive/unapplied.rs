@@ -1,15 +1,17 @@
-//! A part of an input that its state does not have.
+//! Describes a part of an input whose data is missing from the state that was read.
 
 use std::path::PathBuf;
 
 /// A part of an input that may hold data, and was not read or not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UnappliedSource {
-    /// The path of an entry continues that of its tar or zip archive.
+    /// Its path. For an entry, this continues the path of its tar or zip archive.
     pub path: PathBuf,
-    /// The last revision that its name promises; `None` if that is unknown, or counts in another history.
+    /// The last revision that its name promises; `None` if that is unknown, or counts in another
+    /// history.
     pub last_revision: Option<i64>,
-    /// What it is and why it was left, as a phrase. Parts with the same phrase are told together.
+    /// What it is and why it was left, as a phrase. Parts with the same phrase are reported
+    /// together.
     pub reason: String,
     pub kind: UnappliedSourceKind,
 }

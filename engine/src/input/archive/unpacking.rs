@@ -14,7 +14,7 @@ use super::{
     pipe::Pipe,
     series::AllSeries,
     stores::ReadAhead,
-    stream::{BlockingStream, copy, is_armoured},
+    stream::{AGE_HEAD_BYTES, BlockingStream, copy, is_armoured},
     tree::Trees,
 };
 use crate::{
@@ -22,20 +22,23 @@ use crate::{
     input::container::{Container, ReadAt},
 };
 
-/// What opening an archive needs besides its path.
+/// The keys, object stores and limits that opening an archive needs besides its path.
 #[derive(Clone, Debug, Default)]
 pub struct Unpacking {
     /// The keys for encrypted files.
     pub identities: Identities,
     /// The object stores, for paths that are URLs.
     pub stores: Option<Arc<dyn Stores>>,
+    /// The backup that the caller chose in a tar or zip archive.
     pub(super) entry: Option<String>,
+    /// The caller's limit for the expansion of a file.
     most_bytes: Option<u64>,
     /// Clones share the members, so that a job can open one again.
     pub(super) members: Members,
     pub(super) trees: Trees,
     pub(super) series: AllSeries,
-    /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
+    /// Standard input can be read only once, but a job may open its input again. Clones share the
+    /// copy.
     input: Arc<OnceLock<Spool>>,
     pipe: Arc<Mutex<Pipe>>,
     bad_block: BadBlock,
@@ -53,7 +56,8 @@ pub(super) enum BadBlock {
 }
 
 impl Unpacking {
-    /// Chooses the backup to read in a tar or zip archive that has several, by its name or the end of its name.
+    /// Chooses the backup to read in a tar or zip archive that has several, by its name or the end
+    /// of its name.
     pub fn choose_entry(&mut self, name: Option<String>) {
         self.entry = name;
     }
@@ -68,11 +72,13 @@ impl Unpacking {
         self.most_bytes = most_bytes;
     }
 
-    /// Sets the callback that lets plaintext go to a disk. `ask` gets the temporary directory, and returns false to refuse.
+    /// Sets the callback that lets plaintext go to a disk. `ask` gets the temporary directory, and
+    /// returns false to refuse.
     ///
-    /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. The job calls `ask` if
-    /// a file does not fit, and before it stages a plain output for an object store. Without a callback, a job that has
-    /// decrypted a file fails, unless it saves or archives a member. Any other job goes on.
+    /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in
+    /// memory. The job calls `ask` if a file does not fit, and before it stages a plain output for
+    /// an object store. Without a callback, a job that has decrypted a file fails, unless it saves
+    /// or archives a member. Any other job goes on.
     pub fn ask_before_disk(&mut self, ask: fn(&Path) -> bool) {
         self.temp_file_policy.ask = Some(ask);
     }
@@ -82,12 +88,14 @@ impl Unpacking {
         self.temp_file_policy.warn = Some(warn);
     }
 
-    /// Whether a job with these options, or with a clone of them, has decrypted a file or encrypted its output.
+    /// Returns whether a job with these options, or with a clone of them, has decrypted a file or
+    /// encrypted its output.
     pub fn has_plaintext(&self) -> bool {
         self.temp_file_policy.is_secret()
     }
 
-    /// Creates a temporary file for what a job has read. It is in memory if [`Unpacking::has_plaintext`].
+    /// Creates a temporary file for what a job has read. It is in memory if
+    /// [`Unpacking::has_plaintext`].
     ///
     /// # Errors
     /// If no file can be created.
@@ -95,13 +103,14 @@ impl Unpacking {
         self.temp_file_policy.spool(None)
     }
 
-    /// The same for a caller that takes what is left of a damaged file.
+    /// Returns a copy of these options for a caller that takes what is left of a damaged file.
     pub(crate) fn tolerating_damage(&self) -> Self {
         Self { bad_block: BadBlock::Zeroed, ..self.clone() }
     }
 
-    /// The same for a caller that makes `path` its output in `directory`. If that is standard input and nobody has read
-    /// it yet, its copy goes there. The original options do not share this copy, because it will change.
+    /// Returns a copy of these options for a caller that makes `path` its output in `directory`. If
+    /// `path` is standard input and nobody has read it yet, it is copied there. The original
+    /// options do not share that file, because it will change.
     pub(crate) fn spooling_stdin_to(
         &self,
         path: &Path,
@@ -115,7 +124,8 @@ impl Unpacking {
         Ok(Self { input, ..self.clone() })
     }
 
-    /// The same, with a copy of `stream` in place of standard input.
+    /// Copies `stream` to a temporary file, and returns options in which it replaces standard
+    /// input.
     pub(crate) fn with_stream(
         &self,
         stream: &mut dyn io::Read,
@@ -132,21 +142,28 @@ impl Unpacking {
         Bounds { stored_bytes, given_bytes: self.most_bytes }
     }
 
+    /// Opens the plaintext of an age file, and keeps later temporary files in memory.
     pub(crate) fn decrypt(&self, file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
-        let file =
-            &if is_armoured(&file.read(0..64)?) { without_armour(file)? } else { Arc::clone(file) };
+        let file = &if is_armoured(&file.read(0..AGE_HEAD_BYTES)?) {
+            without_armour(file)?
+        } else {
+            Arc::clone(file)
+        };
         let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
         self.temp_file_policy.note_decryption();
-        // Only the checksums of a compressed snapshot tell the zeros from data.
+
+        // Only a compressed snapshot has checksums that tell a zeroed block from data, so any other
+        // file must refuse bad blocks.
         if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
             return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);
         }
         Ok(content)
     }
 
+    /// The temporary copy of standard input, which the first call creates.
     pub(super) fn standard_input(&self, progress: &dyn Progress) -> Result<&Spool, Error> {
-        if let Some(known) = self.input.get() {
-            return Ok(known);
+        if let Some(spool) = self.input.get() {
+            return Ok(spool);
         }
         let spool = self.read_standard_input(None, progress)?;
         Ok(self.input.get_or_init(|| spool))
@@ -211,14 +228,18 @@ pub(crate) fn is_local(path: &Path) -> bool {
     path != Path::new("-") && !is_url(path)
 }
 
-/// The path without links. That of an entry continues the real path of its tar.
+/// Resolves the symbolic links in the part of `path` that exists. So the path of an entry continues
+/// the real path of its archive.
 pub(crate) fn real_path(path: &Path) -> PathBuf {
-    let below = |above: &Path| {
-        let mut real = above.canonicalize().ok()?;
-        real.extend(path.strip_prefix(above).ok()?);
+    let resolve_at = |ancestor: &Path| {
+        let mut real = ancestor.canonicalize().ok()?;
+        real.extend(path.strip_prefix(ancestor).ok()?);
         Some(real)
     };
-    path.ancestors().filter(|_| is_local(path)).find_map(below).unwrap_or_else(|| path.to_owned())
+    path.ancestors()
+        .filter(|_| is_local(path))
+        .find_map(resolve_at)
+        .unwrap_or_else(|| path.to_owned())
 }
 
 /// Whether `path` is a single file, an object or standard input.

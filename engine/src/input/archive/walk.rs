@@ -1,7 +1,7 @@
 //! Takes a file apart in one pass, layer by layer, and shows each innermost file to a visitor.
 //!
-//! No error passes through a decoder: the reader that meets one records it, and ends. So damage belongs to the layer that has
-//! it, and the layers around it go on.
+//! No error passes through a decoder: the reader that meets one records it, and ends. So damage
+//! belongs to the layer that has it, and the layers around it go on.
 
 use std::{
     cell::{Cell, RefCell},
@@ -17,7 +17,7 @@ use super::{
     compression::Compression,
     names::{SeriesFile, is_within},
     stream::{Cursor, STEP, copy, is_database, is_encrypted, is_zip},
-    transit::{LineFeeds, Transit},
+    transit::{CrlfToLf, Transit},
 };
 use crate::{
     base::{progress::Progress, source::Pieces},
@@ -27,18 +27,24 @@ use crate::{
     },
 };
 
-/// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer than half as many.
-const DEEPEST: usize = 8;
+/// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer
+/// than half as many.
+const MAX_DEPTH: usize = 8;
+/// The size of the buffer in front of a layer.
+const BUFFER_BYTES: usize = 64 << 10;
+/// Maximum length of one read from a decoder, which drops what it has decoded in a call that fails.
+const DECODER_READ_BYTES: usize = 32 << 10;
 
 /// Where a file lies in the stored one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Place {
     /// The names of the entries that lead to it, separated by slashes. Empty outside of an archive.
     pub name: String,
-    /// What was undone on the way.
+    /// The damage in transit that was undone on the way.
     pub transit: Vec<Transit>,
     /// When the file was last written, if a tar archive says that.
     pub modified: Option<SystemTime>,
+    /// The number of layers around the file.
     depth: usize,
 }
 
@@ -68,6 +74,7 @@ enum Layer {
 }
 
 impl Layer {
+    /// Recognises the outermost layer of the file that begins with `head`.
     fn of(head: &[u8]) -> Option<Self> {
         match Transit::of(head) {
             _ if is_encrypted(head) => Some(Self::Encrypted),
@@ -78,8 +85,8 @@ impl Layer {
             None if is_zip(head) => Some(Self::Zip),
             None if is_tar(head) || is_zip(head) => None,
             // Stored blocks of deflate can put a meta page where a db has its second one.
-            None if is_database(head) => Compression::marked(head).map(Self::Compressed),
-            None => Compression::of(head).map(Self::Compressed),
+            None if is_database(head) => Compression::from_magic(head).map(Self::Compressed),
+            None => Compression::detect(head).map(Self::Compressed),
         }
     }
 }
@@ -98,15 +105,17 @@ pub(super) struct Walk<'w> {
     plain_bytes: Cell<u64>,
     /// Whether there is a tar or zip archive.
     pub has_entries: Cell<bool>,
-    is_over: Cell<bool>,
+    is_stopped: Cell<bool>,
+    /// The error that has ended the pass. Damage does not end it.
     error: RefCell<Option<Error>>,
     /// The name of each damaged layer, and what is wrong with it.
     pub damage: RefCell<Vec<(String, String)>>,
     /// Why an entry could not be opened.
-    pub closed: RefCell<Option<Error>>,
+    pub open_error: RefCell<Option<Error>>,
     /// Whether a tar archive has no mark at its end, so that whole entries may be missing.
-    pub is_open_ended: Cell<bool>,
-    /// Whether the visitor gets the files of a series as they are stored. Their names have checksums of these bytes.
+    pub lacks_end_marker: Cell<bool>,
+    /// Whether the visitor gets the files of a series as they are stored. Their names have
+    /// checksums of these bytes.
     pub keeps_series: bool,
     /// The folder whose files the visitor gets as they are stored.
     pub as_stored_below: Option<&'w str>,
@@ -120,11 +129,11 @@ impl<'w> Walk<'w> {
             bounds: unpacking.bounds(stored_bytes),
             plain_bytes: Cell::new(0),
             has_entries: Cell::new(false),
-            is_over: Cell::new(false),
+            is_stopped: Cell::new(false),
             error: RefCell::default(),
             damage: RefCell::default(),
-            closed: RefCell::default(),
-            is_open_ended: Cell::new(false),
+            open_error: RefCell::default(),
+            lacks_end_marker: Cell::new(false),
             keeps_series: false,
             as_stored_below: None,
         }
@@ -132,7 +141,7 @@ impl<'w> Walk<'w> {
 
     /// Visits the files in `file`.
     pub fn run(&self, file: &dyn ReadAt, visit: &mut Visit<'_>) -> Result<(), Error> {
-        let walked = self.file(file, (&Place::default(), self.progress), visit);
+        let walked = self.visit_file(file, (&Place::default(), self.progress), visit);
         self.error.take().map_or(walked.map(drop), Err)
     }
 
@@ -143,18 +152,19 @@ impl<'w> Walk<'w> {
 
     /// Ends the pass early.
     pub fn stop(&self) {
-        self.is_over.set(true);
+        self.is_stopped.set(true);
     }
 
     #[cfg(feature = "deflate")]
-    pub fn is_over(&self) -> bool {
-        self.is_over.get()
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped.get()
     }
 
-    /// Records the error of the layer `name`. Errors of the stored file have other variants than those of a decoder.
-    pub fn failed(&self, name: &str, error: impl Into<Error>) {
+    /// Records an error of the layer `name`. An [`Error::Io`] comes from a decoder, and counts as
+    /// damage. Any other error, such as one of the stored file, ends the pass.
+    pub fn record_error(&self, name: &str, error: impl Into<Error>) {
         match error.into() {
-            _ if self.is_over.get() => {}
+            _ if self.is_stopped.get() => {}
             Error::Io(damage) => {
                 self.damage.borrow_mut().push((name.to_owned(), damage.to_string()))
             }
@@ -165,17 +175,18 @@ impl<'w> Walk<'w> {
         }
     }
 
-    /// Refuses to expand beyond the bound.
-    pub fn require(&self, plain_bytes: u64) -> Result<(), Error> {
+    /// Fails if the stored file may not expand to `plain_bytes`.
+    pub fn require_within_limit(&self, plain_bytes: u64) -> Result<(), Error> {
         let Self { bounds, has_entries, .. } = self;
-        let most_bytes = if has_entries.get() { bounds.of_archive() } else { bounds.of_stream() };
-        bounds.require(plain_bytes, most_bytes)
+        let most_bytes =
+            if has_entries.get() { bounds.archive_limit() } else { bounds.stream_limit() };
+        bounds.require_at_most(plain_bytes, most_bytes)
     }
 
-    /// Counts bytes that the stored file does not have.
-    pub fn expand(&self, bytes: u64) -> Result<(), Error> {
+    /// Counts `bytes` that decompression or holes have produced, and fails above the limit.
+    pub fn count_expanded(&self, bytes: u64) -> Result<(), Error> {
         self.plain_bytes.set(self.plain_bytes.get().saturating_add(bytes));
-        self.require(self.plain_bytes.get())
+        self.require_within_limit(self.plain_bytes.get())
     }
 
     /// Reads the layer `name`. If it `expands`, its bytes count towards the bound.
@@ -183,7 +194,9 @@ impl<'w> Walk<'w> {
         Reader { inner: Some(inner), walk: self, name, expands }
     }
 
-    fn file(
+    /// Visits the files in `file`. A zip archive needs this random access, because its directory is
+    /// at its end. Returns whether the visitor has kept a file.
+    fn visit_file(
         &self,
         file: &dyn ReadAt,
         (place, progress): (&Place, &dyn Progress),
@@ -194,28 +207,30 @@ impl<'w> Walk<'w> {
         if matches!(Layer::of(&file.read(0..STEP as u64)?), Some(Layer::Zip)) {
             return super::entries::zip(
                 self,
-                BufReader::with_capacity(64 << 10, input),
+                BufReader::with_capacity(BUFFER_BYTES, input),
                 place,
                 visit,
             );
         }
-        self.stream(&mut self.reader(input, &place.name, false), place, visit)
+        self.visit_stream(&mut self.reader(input, &place.name, false), place, visit)
     }
 
     /// Visits the entry `name` of the archive at `place`.
     #[cfg(feature = "deflate")]
-    pub fn entry(
+    pub fn visit_entry(
         &self,
         input: impl Read,
         (place, name): (&Place, &[u8]),
         expands: bool,
         visit: &mut Visit<'_>,
     ) -> Result<bool, Error> {
-        let place = Place { name: super::names::joined(&place.name, name), ..place.deeper() };
-        self.stream(&mut self.reader(input, &place.name, expands), &place, visit)
+        let place = Place { name: super::names::join_entry(&place.name, name), ..place.deeper() };
+        self.visit_stream(&mut self.reader(input, &place.name, expands), &place, visit)
     }
 
-    fn stream(
+    /// Removes the outermost layer of `input` and recurses, or passes `input` to the visitor if no
+    /// layer is to be removed. Returns whether the visitor has kept a file.
+    fn visit_stream(
         &self,
         input: &mut dyn Read,
         place: &Place,
@@ -223,31 +238,32 @@ impl<'w> Walk<'w> {
     ) -> Result<bool, Error> {
         let mut head = Vec::new();
         input.take(STEP as u64).read_to_end(&mut head)?;
-        let is_plain = place.depth >= DEEPEST
+        let stays_packed = place.depth >= MAX_DEPTH
             || self
                 .as_stored_below
                 .is_some_and(|dir| place.name != dir && is_within(&place.name, dir))
             || MemberFile::of(&place.name).is_some()
             || self.series_file(&place.name).is_some();
-        let Some(layer) = Layer::of(&head).filter(|_| !is_plain) else {
+        let Some(layer) = Layer::of(&head).filter(|_| !stays_packed) else {
             return visit(place, &head, input);
         };
-        let mut input = BufReader::with_capacity(64 << 10, head.as_slice().chain(input));
+
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, head.as_slice().chain(input));
         let mut place = place.deeper();
         match layer {
             Layer::Transit(transit) => {
                 place.transit.push(transit.clone());
                 if let Transit::Text(bytes) = transit {
                     io::copy(&mut input.by_ref().take(bytes as u64), &mut io::sink())?;
-                    return self.stream(&mut input, &place, visit);
+                    return self.visit_stream(&mut input, &place, visit);
                 }
-                self.stream(&mut LineFeeds(input), &place, visit)
+                self.visit_stream(&mut CrlfToLf(input), &place, visit)
             }
             Layer::Compressed(compression) => {
                 let mut plain = self.reader(compression.decoder(input)?, &place.name, true);
-                let has_kept = self.stream(&mut plain, &place, visit)?;
+                let has_kept = self.visit_stream(&mut plain, &place, visit)?;
                 if has_kept {
-                    // The checksum comes last.
+                    // The decoder only verifies the checksum at the end of the stream.
                     io::copy(&mut plain, &mut io::sink())?;
                 }
                 Ok(has_kept)
@@ -258,23 +274,27 @@ impl<'w> Walk<'w> {
                 Ok(false)
             }
             Layer::Encrypted => match self.unpacking.decrypt(&self.spooled(input)?) {
-                Ok(plain) => self.file(&*plain, (&place, &crate::base::progress::Silent), visit),
+                Ok(plain) => {
+                    self.visit_file(&*plain, (&place, &crate::base::progress::Silent), visit)
+                }
                 Err(error @ Error::OutOfMemory(_)) => Err(error),
                 Err(error) => {
-                    self.closed.replace(Some(error));
+                    self.open_error.replace(Some(error));
                     Ok(false)
                 }
             },
             #[cfg(feature = "archives")]
             Layer::Tar => super::entries::tar(self, &mut input, &place, visit),
             #[cfg(feature = "deflate")]
-            Layer::Zip => {
-                self.file(&*self.spooled(input)?, (&place, &crate::base::progress::Silent), visit)
-            }
+            Layer::Zip => self.visit_file(
+                &*self.spooled(input)?,
+                (&place, &crate::base::progress::Silent),
+                visit,
+            ),
         }
     }
 
-    /// Copies a file that must be read at random.
+    /// Copies `input` to a temporary file, for a layer that needs random access.
     fn spooled(&self, input: impl Read) -> Result<Arc<dyn ReadAt>, Error> {
         let spool = copy(input, self.unpacking.spool()?, self.progress)?;
         Ok(Arc::new(Pieces::of_file(&spool.file, Path::new("an entry"))?))
@@ -292,18 +312,20 @@ pub(super) struct Reader<'r, R> {
 impl<R: Read> Read for Reader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let walk = self.walk;
-        let Some(inner) = self.inner.as_mut().filter(|_| !walk.is_over.get()) else { return Ok(0) };
-        // A decoder drops what it has decoded in the call that fails.
-        let most = buffer.len().min(if self.expands { 32 << 10 } else { STEP });
-        let read = inner.read(&mut buffer[..most]).map_err(Error::from).and_then(|len| {
+        let Some(inner) = self.inner.as_mut().filter(|_| !walk.is_stopped.get()) else {
+            return Ok(0);
+        };
+
+        let max_len = buffer.len().min(if self.expands { DECODER_READ_BYTES } else { STEP });
+        let read = inner.read(&mut buffer[..max_len]).map_err(Error::from).and_then(|len| {
             walk.progress.go_on()?;
             if self.expands {
-                walk.expand(len as u64)?;
+                walk.count_expanded(len as u64)?;
             }
             Ok(len)
         });
         Ok(read.unwrap_or_else(|error| {
-            walk.failed(self.name, error);
+            walk.record_error(self.name, error);
             self.inner = None;
             0
         }))

@@ -1,4 +1,5 @@
-//! Takes the place of `keys.rs` without the feature `age`: there are no keys, so nothing is encrypted or decrypted.
+//! Takes the place of `keys.rs` without the feature `age`: there are no keys, so nothing is
+//! encrypted or decrypted.
 
 use std::{
     io::{self, Write},
@@ -15,7 +16,7 @@ pub struct Identities {
 }
 
 impl Identities {
-    /// The files from which keys were read.
+    /// Returns the files from which keys were read.
     pub fn files(&self) -> &[std::path::PathBuf] {
         &self.files
     }
@@ -33,7 +34,8 @@ impl Identities {
     }
 }
 
-/// Those who can decrypt a file. No such value exists without the feature `age`.
+/// The public keys, or the passphrase, for which a file is encrypted. No such value exists without
+/// the feature `age`.
 #[derive(Clone, Debug)]
 pub enum Recipients {}
 

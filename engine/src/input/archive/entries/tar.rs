@@ -14,8 +14,9 @@ use crate::input::archive::{
     walk::{Place, Visit, Walk},
 };
 
-/// The library holds long names and other extensions in memory, so the headers of one entry may only have this many bytes.
-const HEADERS: u64 = 4 << 20;
+/// Maximum length of the headers of one entry, because the `tar` crate holds long names and other
+/// extensions in memory.
+const MAX_HEADER_BYTES: u64 = 4 << 20;
 
 /// Visits each file, and returns whether the visitor has kept one.
 pub(in crate::input::archive) fn tar(
@@ -25,30 +26,39 @@ pub(in crate::input::archive) fn tar(
     visit: &mut Visit<'_>,
 ) -> Result<bool, Error> {
     walk.has_entries.set(true);
-    let (allowed, has_ended) = (Cell::new(HEADERS), Cell::new(false));
-    let mut archive = Archive::new(Metered { input, allowed: &allowed, has_ended: &has_ended });
+    let (allowed_bytes, has_ended) = (Cell::new(MAX_HEADER_BYTES), Cell::new(false));
+    let mut archive =
+        Archive::new(Metered { input, allowed_bytes: &allowed_bytes, has_ended: &has_ended });
+
     let mut has_kept = false;
     for entry in archive.entries()? {
-        let Ok(mut entry) = entry.map_err(|error| walk.failed(&place.name, error)) else { break };
-        allowed.set(u64::MAX);
-        walk.require(entry.size())?;
-        has_kept |= file(walk, &mut entry, place, visit)?;
+        let Ok(mut entry) = entry.map_err(|error| walk.record_error(&place.name, error)) else {
+            break;
+        };
+        allowed_bytes.set(u64::MAX);
+        walk.require_within_limit(entry.size())?;
+        has_kept |= visit_file(walk, &mut entry, place, visit)?;
+
         // The rest of the entry must not count as the next header.
         io::copy(&mut walk.reader(&mut entry, &place.name, false), &mut io::sink())?;
         if has_ended.get() {
-            walk.failed(
+            walk.record_error(
                 &place.name,
                 io::Error::other("the tar file ends in the middle of an entry"),
             );
             return Ok(has_kept);
         }
-        allowed.set(HEADERS);
+        allowed_bytes.set(MAX_HEADER_BYTES);
     }
-    walk.is_open_ended.set(walk.is_open_ended.get() || has_ended.get());
+
+    // The `tar` crate stops at the end marker, so it only reaches the end of an input without one.
+    walk.lacks_end_marker.set(walk.lacks_end_marker.get() || has_ended.get());
     Ok(has_kept)
 }
 
-fn file(
+/// Visits `entry` if it is a regular or sparse file, and returns whether the visitor has kept it.
+/// The full size of a sparse file counts towards the limit of expansion.
+fn visit_file(
     walk: &Walk<'_>,
     entry: &mut Entry<'_, impl Read>,
     place: &Place,
@@ -59,40 +69,43 @@ fn file(
     place.modified =
         entry.header().mtime().ok().and_then(|it| UNIX_EPOCH.checked_add(Duration::from_secs(it)));
     let place = &*place;
+
     match entry.header().entry_type() {
         EntryType::GNUSparse => {
-            walk.expand(entry.size())?;
-            return walk.entry(entry, (place, &name), false, visit);
+            walk.count_expanded(entry.size())?;
+            return walk.visit_entry(entry, (place, &name), false, visit);
         }
         EntryType::Regular | EntryType::Continuous => {}
         _ => return Ok(false),
     }
     match Sparse::of(entry) {
-        Ok(None) => walk.entry(entry, (place, &name), false, visit),
+        Ok(None) => walk.visit_entry(entry, (place, &name), false, visit),
         Ok(Some(mut sparse)) => {
-            walk.expand(sparse.size)?;
+            walk.count_expanded(sparse.size)?;
             let name = sparse.name.take().unwrap_or(name);
-            walk.entry(sparse.reader(entry), (place, &name), false, visit)
+            walk.visit_entry(sparse.reader(entry), (place, &name), false, visit)
         }
         Err(error) => {
-            walk.failed(&place.name, error);
+            walk.record_error(&place.name, error);
             Ok(false)
         }
     }
 }
 
-/// Limits how much the `tar` crate reads, and records the end of the input, which that crate mistakes for a regular end.
+/// Limits how much the `tar` crate reads, and records the end of the input, which that crate
+/// mistakes for a regular end.
 struct Metered<'m> {
     input: &'m mut dyn Read,
-    allowed: &'m Cell<u64>,
+    allowed_bytes: &'m Cell<u64>,
     has_ended: &'m Cell<bool>,
 }
 
 impl Read for Metered<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.input.read(buffer)?;
-        let allowed = self.allowed.get().checked_sub(len as u64);
-        self.allowed.set(allowed.ok_or_else(|| io::Error::other("a tar header is too long"))?);
+        let allowed_bytes = self.allowed_bytes.get().checked_sub(len as u64);
+        self.allowed_bytes
+            .set(allowed_bytes.ok_or_else(|| io::Error::other("a tar header is too long"))?);
         self.has_ended.set(self.has_ended.get() || (len == 0 && !buffer.is_empty()));
         Ok(len)
     }

@@ -16,30 +16,32 @@ pub(in crate::input::archive) fn zip(
     place: &Place,
     visit: &mut Visit<'_>,
 ) -> Result<bool, Error> {
-    let failed = |error| match error {
-        ZipError::Io(error) => walk.failed(&place.name, error),
-        other => walk.failed(&place.name, io::Error::other(other)),
+    let record_error = |error| match error {
+        ZipError::Io(error) => walk.record_error(&place.name, error),
+        other => walk.record_error(&place.name, io::Error::other(other)),
     };
     walk.has_entries.set(true);
-    let Ok(mut archive) = ZipArchive::new(input).map_err(failed) else { return Ok(false) };
+    let Ok(mut archive) = ZipArchive::new(input).map_err(record_error) else { return Ok(false) };
+
     let mut has_kept = false;
-    for number in (0..archive.len()).take_while(|_| !walk.is_over()) {
-        let Ok(stored) = archive.by_index_raw(number).map_err(failed) else { continue };
+    for index in (0..archive.len()).take_while(|_| !walk.is_stopped()) {
+        let Ok(raw_entry) = archive.by_index_raw(index).map_err(record_error) else { continue };
         // Windows PowerShell separates names by backslashes.
-        let name: Vec<u8> = stored
+        let name: Vec<u8> = raw_entry
             .name_raw()
             .iter()
             .map(|byte| if *byte == b'\\' { b'/' } else { *byte })
             .collect();
-        let is_file = stored.is_file();
-        drop(stored);
-        match archive.by_index(number) {
+        let is_file = raw_entry.is_file();
+        drop(raw_entry);
+
+        match archive.by_index(index) {
             _ if !is_file => {}
-            Ok(file) => has_kept |= walk.entry(file, (place, &name), true, visit)?,
-            Err(error @ (ZipError::Io(_) | ZipError::InvalidArchive(_))) => failed(error),
+            Ok(file) => has_kept |= walk.visit_entry(file, (place, &name), true, visit)?,
+            Err(error @ (ZipError::Io(_) | ZipError::InvalidArchive(_))) => record_error(error),
             Err(error) => {
-                let name = names::joined(&place.name, &name);
-                walk.closed.replace(Some(Error::Closed { name, why: error.to_string() }));
+                let name = names::join_entry(&place.name, &name);
+                walk.open_error.replace(Some(Error::Closed { name, why: error.to_string() }));
             }
         }
     }
