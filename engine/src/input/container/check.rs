@@ -13,30 +13,32 @@ use crate::{
 };
 
 /// How many lost keys are named in all findings together.
-const NAMED_KEYS: usize = 1000;
+const MAX_LISTED_KEYS: usize = 1000;
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checked {
     /// The damage that was found.
     pub findings: Vec<Finding>,
-    /// Whether bytes of the snapshot are lost or may be lost. Otherwise any damage is in the parts that describe it.
+    /// Whether bytes of the snapshot are lost or may be lost. Otherwise any damage is in the parts
+    /// that describe it.
     pub has_loss: bool,
 }
 
 /// A damaged chunk.
-struct Damaged<'c> {
+struct DamagedChunk<'c> {
     number: usize,
     chunk: &'c Chunk,
     /// The lost bytes of the snapshot.
     lost: Vec<Range<u64>>,
     /// Number of live keys with a lost byte.
     keys: u64,
+    /// Those of these keys that the finding lists.
     names: Vec<String>,
 }
 
 /// Takes decompressed bytes and their offset in the snapshot.
-type Take<'t> = &'t (dyn Fn(u64, &[u8]) -> io::Result<()> + Sync);
+type ChunkConsumer<'t> = &'t (dyn Fn(u64, &[u8]) -> io::Result<()> + Sync);
 
 impl Container {
     /// Compares every byte of the file with its checksum. This only decompresses damaged chunks.
@@ -48,63 +50,76 @@ impl Container {
         self.check_chunks(0..self.chunks(), None, progress)
     }
 
-    /// Checks the chunks with these `numbers`, and all frames that are not chunks. It takes one number at a time, so the
-    /// iterator can end the work. With `take`, it decompresses the chunks and passes them on in any order.
+    /// Checks the chunks with these `numbers`, and all frames that are not chunks. It takes one
+    /// number at a time, so the iterator can end the work. With `consume`, it decompresses the
+    /// chunks and passes them on in any order.
     ///
     /// # Errors
-    /// If the file cannot be read, `take` fails, or the work was interrupted.
+    /// If the file cannot be read, `consume` fails, or the work was interrupted.
     pub(crate) fn check_chunks(
         &self,
         numbers: impl Iterator<Item = usize> + Send,
-        take: Option<Take<'_>>,
+        consume: Option<ChunkConsumer<'_>>,
         progress: &dyn Progress,
     ) -> io::Result<Checked> {
         let check = |number: usize| {
             progress.go_on().map_err(io::Error::other)?;
             let Some(chunk) = self.frames.chunks.get(number) else { return Ok(None) };
             progress.advance(chunk.plain.end - chunk.plain.start);
-            if take.is_none() && self.matches(number, &self.file.read(chunk.stored.clone())?) {
+            if consume.is_none()
+                && self.matches_chunk_sum(number, &self.file.read(chunk.stored.clone())?)
+            {
                 return Ok(None);
             }
             let plain = self.decompress(number, chunk, Vec::new())?;
-            take.map_or(Ok(()), |take| take(chunk.plain.start, &plain.bytes))?;
-            Ok(plain.lost.map(|lost| Damaged { number, chunk, lost, keys: 0, names: Vec::new() }))
+            consume.map_or(Ok(()), |consume| consume(chunk.plain.start, &plain.bytes))?;
+            Ok(plain.lost.map(|lost| DamagedChunk {
+                number,
+                chunk,
+                lost,
+                keys: 0,
+                names: Vec::new(),
+            }))
         };
+
         let damaged = numbers.par_bridge().map(check).filter_map(Result::transpose);
         let mut damaged: Vec<_> = damaged.collect::<io::Result<_>>()?;
-        damaged.stable_sort_by_key(|one| one.number);
-        let has_loss = damaged.iter().any(|one| !one.lost.is_empty());
-        let knows_keys = has_loss && self.name_keys(&mut damaged)?;
-        let mut findings: Vec<_> =
-            damaged.iter().map(|one| self.finding(one, knows_keys)).collect();
+        damaged.stable_sort_by_key(|it| it.number);
+
+        let has_loss = damaged.iter().any(|chunk| !chunk.lost.is_empty());
+        let knows_keys = has_loss && self.find_lost_keys(&mut damaged)?;
+        let mut findings: Vec<_> = damaged.iter().map(|it| self.finding(it, knows_keys)).collect();
         findings.extend(self.check_other_frames()?);
         Ok(Checked { findings, has_loss: has_loss || !self.frames.has_all_chunks() })
     }
 
     /// Finds the live keys in the lost bytes. Returns false if the index is damaged too.
-    fn name_keys(&self, damaged: &mut [Damaged<'_>]) -> io::Result<bool> {
-        let mut named = 0;
+    fn find_lost_keys(&self, damaged: &mut [DamagedChunk<'_>]) -> io::Result<bool> {
+        let mut lost_keys = 0;
         self.keys(b"", |entry| {
-            let first = damaged.partition_point(|one| one.chunk.plain.end <= entry.record.start);
-            let near = damaged.iter_mut().skip(first);
-            let mut near = near.take_while(|one| one.chunk.plain.start < entry.record.end);
-            if let Some(one) = near.find(|one| overlaps(&one.lost, &entry.record)) {
-                one.keys += 1;
-                named += 1;
-                one.names.extend((named <= NAMED_KEYS).then(|| visible(entry.key)));
+            let first = damaged.partition_point(|it| it.chunk.plain.end <= entry.record.start);
+            let overlapping = damaged.iter_mut().skip(first);
+            let mut overlapping =
+                overlapping.take_while(|it| it.chunk.plain.start < entry.record.end);
+            if let Some(chunk) = overlapping.find(|it| overlaps(&it.lost, &entry.record)) {
+                chunk.keys += 1;
+                lost_keys += 1;
+                chunk.names.extend((lost_keys <= MAX_LISTED_KEYS).then(|| visible(entry.key)));
             }
             true
         })
     }
 
-    fn finding(&self, damaged: &Damaged<'_>, knows_keys: bool) -> Finding {
-        let Damaged { number, chunk, lost, keys, names } = damaged;
+    /// Describes a damaged chunk with its lost pages and, if the index is intact, their keys.
+    fn finding(&self, damaged: &DamagedChunk<'_>, knows_keys: bool) -> Finding {
+        let DamagedChunk { number, chunk, lost, keys, names } = damaged;
         let (unit, size) = self.page_size().map_or(("bytes", 1), |size| ("pages", size));
         let range = |range: &Range<u64>| match (range.start / size, (range.end - 1) / size) {
             (first, last) if first == last => first.to_string(),
             (first, last) => format!("{first} to {last}"),
         };
         let ranges: Vec<String> = lost.iter().map(range).collect();
+
         let keys = match (*keys, keys - names.len() as u64) {
             _ if !knows_keys => {
                 "the affected keys cannot be determined from the key index".to_owned()
@@ -117,6 +132,7 @@ impl Container {
                 format!("they contained {keys}: {}", names.join(", "))
             }
         };
+
         let message = match ranges.as_slice() {
             [] => format!("chunk {number} is damaged, but all its pages match their checksums"),
             _ => format!("chunk {number} is damaged; lost {unit}: {}; {keys}", ranges.join(", ")),
@@ -124,7 +140,8 @@ impl Container {
         Finding::damage(Code::ChunkDamaged, Place::Offset(chunk.stored.start), message)
     }
 
-    /// Checks all frames that are not chunks.
+    /// Checks all frames that are not chunks. A file that lacks both its manifest and its seek
+    /// table is reported once, as truncated.
     pub(crate) fn check_other_frames(&self) -> io::Result<Vec<Finding>> {
         let damaged = |offset, name: &str| {
             Finding::damage(Code::FrameDamaged, Place::Offset(offset), format!("{name} is damaged"))
@@ -141,8 +158,10 @@ impl Container {
             return Ok(findings);
         }
         findings.extend((!self.has_table).then(|| damaged(end, "the seek table")));
+
         let blocks = self.frames.blocks().iter().map(|place| (Section::Keys, place.clone()));
-        let last = Section::LAST.map(|one| (one, self.frames.place(one).unwrap_or(end..end)));
+        let last =
+            Section::LAST.map(|section| (section, self.frames.place(section).unwrap_or(end..end)));
         for (section, place) in blocks.chain(last) {
             let is_sound = match (section, self.payload(section, &place)?) {
                 // Opening may have read only its head.

@@ -12,7 +12,7 @@ use crate::{
     base::time::Time,
 };
 
-/// The manifest. It is stored as JSON.
+/// The metadata of a compressed snapshot. It is stored as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
@@ -31,11 +31,13 @@ pub struct Manifest {
 
 /// How many bytes of a long manifest a reader tries first.
 pub(super) const HEAD_BYTES: u64 = 4 << 10;
-/// Ends the *head*, which has all fields but the states. With this checksum of its own, a quick answer need not read those.
+/// The field that ends the *head* of a manifest, which has all fields but the states of SHA-256. It
+/// holds a checksum of the head, so that a reader can trust the head without reading the states.
 const HEAD_SUM: &str = r#","headCrc32":"#;
 
 impl Manifest {
-    /// The JSON with the `states` of SHA-256. A snapshot of one chunk gets none, because it would gain nothing.
+    /// Encodes the manifest as JSON, with the `states` of SHA-256 at its end. A snapshot of one
+    /// chunk gets no states, because it would gain nothing.
     pub(super) fn encode(&self, states: &Sha256IntermediateStates) -> io::Result<String> {
         let json = serde_json::to_string(self)?;
         let Some(head) = json.strip_suffix('}').filter(|_| self.size > CHUNK_BYTES as u64) else {
@@ -45,7 +47,8 @@ impl Manifest {
         Ok(format!(r#"{head}{HEAD_SUM}{sum},"sha256States":"{states}"}}"#))
     }
 
-    /// Returns `None` if `json` is no manifest, and an error for another version of the format.
+    /// Decodes a manifest. Returns `None` if `json` is no manifest, and an error for another
+    /// version of the format.
     pub(super) fn parse(json: &[u8]) -> io::Result<Option<Self>> {
         #[derive(Deserialize)]
         struct Version {
@@ -67,7 +70,8 @@ pub(super) fn head(beginning: &[u8]) -> Option<Vec<u8>> {
     rest.starts_with(sum.as_bytes()).then(|| [head, b"}"].concat())
 }
 
-/// The states in the `json` of a manifest. They are empty if the field is there but unusable.
+/// Decodes the states of SHA-256 in the `json` of a manifest. Returns `None` if it has no such
+/// field, and no states if the field is unusable.
 pub(super) fn states(json: &[u8]) -> Option<Sha256IntermediateStates> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -89,7 +93,7 @@ pub struct Facts {
     pub created: Time,
     /// The cluster. `None` if the source was a plain snapshot, which does not name it.
     pub cluster_id: Option<ClusterId>,
-    /// The member that had the data; `None` as above.
+    /// The member that had the data. `None` if the source was a plain snapshot.
     pub member_id: Option<MemberId>,
     /// The version of the server that sent the snapshot, or else the cluster version in the db.
     pub etcd_version: Option<String>,

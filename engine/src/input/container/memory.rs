@@ -1,4 +1,5 @@
-//! Buffers whose length comes from a file. If the memory is not there, the result is an error and not an abort.
+//! Buffers whose length comes from a file. If the memory is not there, the result is an error and
+//! not an abort.
 
 use std::io;
 
@@ -7,7 +8,7 @@ pub(super) fn out_of_memory(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::OutOfMemory, why.into())
 }
 
-/// Makes room for `len_bytes` in all.
+/// Makes room for a total of `len_bytes` in `buffer`.
 pub(super) fn reserve(buffer: &mut Vec<u8>, len_bytes: usize) -> io::Result<()> {
     buffer
         .try_reserve_exact(len_bytes.saturating_sub(buffer.len()))

@@ -1,7 +1,12 @@
-//! The compressed snapshot: a zstd file in the seekable format, with a manifest, checksums and an index of keys.
+//! The compressed snapshot: a zstd file in the seekable format, with a manifest, checksums and an
+//! index of keys.
 //!
-//! `zstd -d` turns it back into the snapshot. `docs/container.md` describes the format. This module treats the snapshot
-//! as pages of bytes; the caller says where the keys are.
+//! `zstd -d` turns it back into the snapshot. `docs/container.md` describes the format. This module
+//! treats the snapshot as pages of bytes; the caller says where the keys are.
+//!
+//! A *chunk* is a zstd frame with about 1 MiB of the snapshot. A *section* is a skippable frame
+//! with our own data. *Stored* bytes are those of the file, and *plain* bytes are those of the
+//! snapshot.
 //!
 //! Start at [`write`](fn@write) and [`Container`].
 

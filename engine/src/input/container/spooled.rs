@@ -66,8 +66,8 @@ impl SpooledChunks {
         self.succeeded(self.file.read_exact_at(&mut bytes, range.start)).then_some(bytes)
     }
 
-    /// Returns the result of `decompress`, and keeps it. Other readers of this chunk wait
-    /// meanwhile, so `decompress` must not wait for the thread pool.
+    /// Returns the result of `decompress`, and writes it to the file unless it is damaged. Other
+    /// readers of this chunk wait meanwhile, so `decompress` must not wait for the thread pool.
     pub(super) fn fill(
         &self,
         number: usize,
@@ -92,6 +92,7 @@ impl SpooledChunks {
         self.is_written[number].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether an operation on the file has succeeded. A failure is remembered.
     fn succeeded(&self, result: io::Result<()>) -> bool {
         result.inspect_err(|_| self.has_failed.store(true, Relaxed)).is_ok()
     }

@@ -28,24 +28,25 @@ const SERIAL_READS: usize = 1024;
 
 /// The chunks that were used last.
 #[derive(Default)]
-pub(super) struct Recent {
-    /// With their numbers. The newest is the first.
+pub(super) struct RecentChunks {
+    /// The chunks with their numbers, the most recently used first.
     chunks: Mutex<VecDeque<(usize, Arc<Plain>)>>,
     /// The bytes of all chunks that were ever added.
     added_bytes: AtomicU64,
 }
 
-impl Recent {
+impl RecentChunks {
+    /// Returns chunk `number` if it is in memory, and marks it as the most recently used.
     fn get(&self, number: usize) -> Option<Arc<Plain>> {
         let mut recent = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = recent.iter().position(|(known, _)| *known == number)?;
-        let (_, plain) = recent.remove(place)?;
+        let index = recent.iter().position(|(cached, _)| *cached == number)?;
+        let (_, plain) = recent.remove(index)?;
         recent.push_front((number, Arc::clone(&plain)));
         Some(plain)
     }
 
-    /// Forgets old chunks until one of `len_bytes` fits, and returns the memory of one of them. An allocator would keep
-    /// freed memory for each thread.
+    /// Evicts old chunks until one of `len_bytes` fits. Returns the buffer of an evicted chunk for
+    /// reuse, because an allocator would keep freed memory for each thread.
     fn make_room(&self, len_bytes: usize) -> Vec<u8> {
         let mut recent = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
         let mut bytes = len_bytes;
@@ -75,8 +76,8 @@ pub(crate) struct Window<'c> {
 }
 
 impl Window<'_> {
-    /// Returns a `range` of the snapshot that begins in this chunk, or `None` if one of its bytes is lost or does not
-    /// exist.
+    /// Returns a `range` of the snapshot that begins in this chunk, or `None` if one of its bytes
+    /// is lost or does not exist.
     pub fn get(&self, range: &Range<u64>) -> io::Result<Option<Cow<'_, [u8]>>> {
         let first = self.part(range)?.filter(|_| range.end <= self.container.plain_bytes());
         let Some(mut bytes) = first else { return Ok(None) };
@@ -90,7 +91,7 @@ impl Window<'_> {
         Ok(Some(bytes))
     }
 
-    /// The part of `range` that is in this chunk.
+    /// Returns the part of `range` that is in this chunk, or `None` if a byte of it is lost.
     fn part(&self, range: &Range<u64>) -> io::Result<Option<Cow<'_, [u8]>>> {
         let Range { start, end } = self.chunk.plain;
         let part = range.start.clamp(start, end)..range.end.clamp(start, end);
@@ -109,6 +110,7 @@ impl Window<'_> {
         Ok(bytes.filter(|_| !is_lost).map(Cow::from))
     }
 
+    /// The decompressed chunk. The first call also adds it to the spool, if there is one.
     fn plain(&self) -> io::Result<&Plain> {
         if let Some(plain) = self.plain.get() {
             return Ok(plain);
@@ -175,9 +177,10 @@ impl Container {
         bytes
     }
 
-    /// Calls `visit` with the number of each of these `offsets`, and with the chunk that holds it. The calls run in
-    /// parallel and in the order of the file; the results have the order of `offsets`. Returns `None` if an offset does
-    /// not exist or `visit` returns `None`. Chunks are read from the `spool`, or else added to it.
+    /// Calls `visit` with the number of each of these `offsets`, and with the chunk that holds it.
+    /// The calls run in parallel and in the order of the file; the results have the order of
+    /// `offsets`. Returns `None` if an offset does not exist or `visit` returns `None`. Chunks are
+    /// read from the `spool`, or else added to it.
     pub(crate) fn visit<T: Send>(
         &self,
         offsets: impl Iterator<Item = u64>,
@@ -185,7 +188,7 @@ impl Container {
         visit: impl Fn(usize, &Window<'_>) -> io::Result<Option<T>> + Sync,
     ) -> io::Result<Option<Vec<T>>> {
         let by_chunk = self.group_by_chunk(&Vec::from_iter(offsets));
-        let groups = Vec::from_iter(by_chunk.chunk_by(|one, next| one.chunk == next.chunk));
+        let groups = Vec::from_iter(by_chunk.chunk_by(|left, right| left.chunk == right.chunk));
         // `Err(None)` stands for the result `None`.
         let visit_group = |group: &&[WantedOffset]| {
             let window = self.window(group[0].chunk, spool).ok_or(None)?;
@@ -195,6 +198,7 @@ impl Container {
             }
             Ok(results)
         };
+
         let is_cheap = by_chunk.len() <= SERIAL_READS
             && spool.is_some_and(|spool| groups.iter().all(|it| spool.has_chunk(it[0].chunk)));
         let visited = match is_cheap {
@@ -206,6 +210,8 @@ impl Container {
             Err(Some(error)) => return Err(error),
             Err(None) => return Ok(None),
         };
+
+        // The results are put back in the order of `offsets`.
         let mut results = Vec::new();
         results.resize_with(by_chunk.len(), || None);
         for (wanted, result) in by_chunk.iter().zip(visited.into_iter().flatten()) {
@@ -224,8 +230,8 @@ impl Container {
         wanted
     }
 
-    /// Calls `decode` with each of these `ranges` of the snapshot, and returns the results in the same order. Returns
-    /// `None` if a byte is lost or `decode` returns `None`.
+    /// Calls `decode` with each of these `ranges` of the snapshot, and returns the results in the
+    /// same order. Returns `None` if a byte is lost or `decode` returns `None`.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -234,8 +240,8 @@ impl Container {
         ranges: &[Range<u64>],
         decode: impl Fn(&[u8]) -> Option<T> + Sync,
     ) -> io::Result<Option<Vec<T>>> {
-        self.visit(ranges.iter().map(|range| range.start), None, |at, window| {
-            Ok(window.get(&ranges[at])?.and_then(|bytes| decode(&bytes)))
+        self.visit(ranges.iter().map(|range| range.start), None, |index, window| {
+            Ok(window.get(&ranges[index])?.and_then(|bytes| decode(&bytes)))
         })
     }
 }

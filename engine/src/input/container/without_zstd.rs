@@ -34,7 +34,7 @@ pub fn decoder(_: impl io::BufRead) -> io::Result<io::Empty> {
 pub struct Decompressor {}
 
 impl Decompressor {
-    pub fn fills(&mut self, _: &[u8], _: &mut [u8]) -> io::Result<bool> {
+    pub fn decompress_exact(&mut self, _: &[u8], _: &mut [u8]) -> io::Result<bool> {
         unsupported()
     }
 }

@@ -1,4 +1,5 @@
-//! Writes a compressed snapshot in one pass. Threads compress a wave of chunks while the previous wave is written.
+//! Writes a compressed snapshot in one pass. The threads compress a *wave*, which is a batch of
+//! consecutive chunks, while the previous wave is written.
 
 use std::{
     io::{self, Write},
@@ -20,9 +21,9 @@ use crate::{
 /// The zstd level unless the caller chooses one. `benches/scripts/backups` compares the levels.
 pub const DEFAULT_LEVEL: i32 = 1;
 /// How many chunks each thread compresses in one wave.
-const WAVE: usize = 4;
+const CHUNKS_PER_THREAD: usize = 4;
 /// No wave has more chunks. This limits the memory on machines with many cores.
-const LARGEST_WAVE: usize = 64;
+const MAX_WAVE_CHUNKS: usize = 64;
 
 /// The bytes to compress.
 #[derive(Clone, Copy, Debug)]
@@ -70,11 +71,12 @@ pub struct Written {
     pub sha256: Digest,
 }
 
-/// Compresses `contents` at a zstd `level` and writes the result to `out`. `keys` must be sorted. The bytes do not depend
-/// on the number of threads.
+/// Compresses `contents` at a zstd `level` and writes the result to `out`. `keys` must be sorted.
+/// The bytes do not depend on the number of threads.
 ///
 /// # Errors
-/// If writing fails. If the work was interrupted, the error contains [`Interrupted`](crate::progress::Interrupted).
+/// If writing fails. If the work was interrupted, the error contains
+/// [`Interrupted`](crate::progress::Interrupted).
 pub fn write(
     contents: Contents<'_>,
     facts: &Facts,
@@ -95,9 +97,10 @@ pub(crate) fn write_hashed(
     out: &mut (dyn Write + Send),
     progress: &dyn Progress,
 ) -> io::Result<Written> {
-    let wave = (WAVE * rayon::current_num_threads()).min(LARGEST_WAVE);
-    let (frames, waiting) = sync_channel::<Vec<u8>>(wave);
-    let (done, spare) = sync_channel(2 * wave);
+    let wave = (CHUNKS_PER_THREAD * rayon::current_num_threads()).min(MAX_WAVE_CHUNKS);
+    // Frames go to the output thread, and their buffers come back for reuse.
+    let (frames, pending_frames) = sync_channel::<Vec<u8>>(wave);
+    let (recycle, spare) = sync_channel(2 * wave);
     let mut writer = Writer {
         frames,
         spare,
@@ -108,25 +111,28 @@ pub(crate) fn write_hashed(
         page_sums: Vec::new(),
         chunk_sums: Vec::new(),
     };
+
     std::thread::scope(|scope| {
         let output = scope.spawn(|| {
-            waiting.into_iter().try_for_each(|frame| {
+            pending_frames.into_iter().try_for_each(|frame| {
                 out.write_all(&frame)?;
                 // If the writer has enough spare frames, this one is freed.
-                let _ = done.try_send(frame);
+                let _ = recycle.try_send(frame);
                 Ok(())
             })
         });
-        let written = writer.all(contents, known, facts, keys, progress);
+        let written = writer.write_file(contents, known, facts, keys, progress);
         drop(writer);
         // If the output failed, its error is the reason why the writer stopped.
         output.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(written)
     })
 }
 
+/// Creates the frames of the file, and sends them to the thread that writes the output.
 struct Writer {
     frames: SyncSender<Vec<u8>>,
-    /// Frames that were written. An allocator may return their pages to the kernel, and each new frame would fault them in again.
+    /// The buffers of written frames. They are reused, because an allocator may return their pages
+    /// to the kernel, and each new frame would fault them in again.
     spare: Receiver<Vec<u8>>,
     /// Number of frames that are compressed together.
     wave: usize,
@@ -139,7 +145,9 @@ struct Writer {
 }
 
 impl Writer {
-    fn all(
+    /// Writes all frames in the order of the format: header, chunks, index, checksums, manifest and
+    /// seek table.
+    fn write_file(
         &mut self,
         contents: Contents<'_>,
         known: KnownSha256<'_>,
@@ -147,9 +155,10 @@ impl Writer {
         keys: &[Entry<'_>],
         progress: &dyn Progress,
     ) -> io::Result<Written> {
-        HEADER.iter().try_for_each(|frame| self.frame(frame.to_vec(), 0))?;
-        let (written, hashed) = self.snapshot(contents, known, progress)?;
-        self.index(keys, contents)?;
+        HEADER.iter().try_for_each(|frame| self.write_frame(frame.to_vec(), 0))?;
+        let (written, hashed) = self.write_snapshot(contents, known, progress)?;
+        self.write_index(keys, contents)?;
+
         let manifest = Manifest {
             format: FORMAT,
             tool: concat!("etcdsnap ", env!("CARGO_PKG_VERSION")).to_owned(),
@@ -157,14 +166,19 @@ impl Writer {
             sha256: written.sha256.to_string(),
             facts: facts.clone(),
         };
-        self.frame(Section::PageSums.frame(&self.page_sums)?, 0)?;
-        self.frame(Section::ChunkSums.frame(&self.chunk_sums)?, 0)?;
-        self.frame(Section::Manifest.frame(manifest.encode(hashed.states())?.as_bytes())?, 0)?;
-        self.frame(frames::table(&self.sizes)?, 0)?;
+        self.write_frame(Section::PageSums.frame(&self.page_sums)?, 0)?;
+        self.write_frame(Section::ChunkSums.frame(&self.chunk_sums)?, 0)?;
+        self.write_frame(
+            Section::Manifest.frame(manifest.encode(hashed.states())?.as_bytes())?,
+            0,
+        )?;
+        self.write_frame(frames::encode_seek_table(&self.sizes)?, 0)?;
         Ok(written)
     }
 
-    fn snapshot(
+    /// Compresses the snapshot, and meanwhile hashes what the caller has not hashed. A
+    /// [`Contents::Database`] gets its digest appended.
+    fn write_snapshot(
         &mut self,
         contents: Contents<'_>,
         known: KnownSha256<'_>,
@@ -174,17 +188,19 @@ impl Writer {
         let (first, rest, sha256, known) = match contents {
             Contents::File { bytes, sha256 } => (Vec::new(), bytes, sha256, known),
             Contents::Database { metas, pages } => {
-                // The first chunk is filled up, so that each chunk begins with a span of the digest.
+                // The metas share the first chunk with other pages, so that each chunk begins where
+                // a span of the SHA-256 states does.
                 let (first, rest) =
                     pages.split_at(chunk_bytes.saturating_sub(metas.len()).min(pages.len()));
                 ([metas, first].concat(), rest, None, KnownSha256::Nothing)
             }
         };
+
         let len_bytes = first.len() + rest.len();
         progress.begin("write", len_bytes as u64);
-        let (mut hashed, mut unhashed_bytes) = match known {
+        let (mut hasher, mut unhashed_bytes) = match known {
             KnownSha256::Nothing => (Sha256Hasher::default(), len_bytes),
-            KnownSha256::Hashed(hashed) => (hashed.clone(), 0),
+            KnownSha256::Hashed(hasher) => (hasher.clone(), 0),
             KnownSha256::UncheckedTrailer(_) => {
                 (Sha256Hasher::default(), len_bytes.saturating_sub(TRAILER))
             }
@@ -193,27 +209,31 @@ impl Writer {
             progress.go_on().map_err(io::Error::other)?;
             let unhashed = &wave[..wave.len().min(unhashed_bytes)];
             unhashed_bytes -= unhashed.len();
-            parallel::join(|| hashed.add(unhashed), || self.chunks(wave, chunk_bytes)).1?;
+            parallel::join(|| hasher.add(unhashed), || self.write_chunks(wave, chunk_bytes)).1?;
             progress.advance(wave.len() as u64);
         }
+
         if let KnownSha256::UncheckedTrailer(stored) = known
-            && hashed.append_own_digest().0 != stored
+            && hasher.append_own_digest().0 != stored
         {
             return Err(io::Error::other("the snapshot does not match its SHA-256 checksum"));
         }
         let trailer =
-            matches!(contents, Contents::Database { .. }).then(|| hashed.append_own_digest().0);
+            matches!(contents, Contents::Database { .. }).then(|| hasher.append_own_digest().0);
         if let Some(Digest(trailer)) = &trailer {
-            self.chunks(trailer, chunk_bytes)?;
+            self.write_chunks(trailer, chunk_bytes)?;
         }
+
         let plain_bytes = self.sizes.iter().map(|(_, plain)| *plain as u64).sum();
         Ok((
-            Written { plain_bytes, trailer, sha256: sha256.unwrap_or_else(|| hashed.digest()) },
-            hashed,
+            Written { plain_bytes, trailer, sha256: sha256.unwrap_or_else(|| hasher.digest()) },
+            hasher,
         ))
     }
 
-    fn chunks(&mut self, wave: &[u8], chunk_bytes: usize) -> io::Result<()> {
+    /// Compresses the chunks of one wave in parallel, records their checksums, and writes them in
+    /// order.
+    fn write_chunks(&mut self, wave: &[u8], chunk_bytes: usize) -> io::Result<()> {
         let sum = |bytes: &[u8]| crc32fast::hash(bytes).to_le_bytes();
         let compress = |(chunk, spare): (&[u8], Vec<u8>)| {
             let page_sums: Vec<u8> = chunk.chunks(self.page_size).flat_map(sum).collect();
@@ -224,15 +244,17 @@ impl Writer {
         let chunks: Vec<_> = wave.chunks(chunk_bytes).map(with_spare).collect();
         let chunks: io::Result<Vec<_>> =
             parallel::map_owned(chunks, compress).into_iter().collect();
+
         for (sum, frame, plain, page_sums) in chunks? {
             self.page_sums.extend(page_sums);
             self.chunk_sums.extend(sum);
-            self.frame(frame, plain)?;
+            self.write_frame(frame, plain)?;
         }
         Ok(())
     }
 
-    fn index(&mut self, keys: &[Entry<'_>], contents: Contents<'_>) -> io::Result<()> {
+    /// Writes the blocks of the key index, each with its revisions, and then their directory.
+    fn write_index(&mut self, keys: &[Entry<'_>], contents: Contents<'_>) -> io::Result<()> {
         let (blocks, level) = (index::blocks(keys), self.level);
         for wave in blocks.chunks(self.wave) {
             let frame = |block: &&[Entry<'_>]| {
@@ -241,13 +263,16 @@ impl Writer {
                 Section::Keys.frame(&payload)
             };
             let frames: io::Result<Vec<_>> = parallel::try_map(wave, frame);
-            frames?.into_iter().try_for_each(|frame| self.frame(frame, 0))?;
+            frames?.into_iter().try_for_each(|frame| self.write_frame(frame, 0))?;
         }
-        let firsts: Vec<_> = blocks.iter().filter_map(|block| block.first().cloned()).collect();
-        self.frame(Section::Directory.frame(&index::encode(&firsts))?, 0)
+
+        let first_entries: Vec<_> =
+            blocks.iter().filter_map(|block| block.first().cloned()).collect();
+        self.write_frame(Section::Directory.frame(&index::encode(&first_entries))?, 0)
     }
 
-    fn frame(&mut self, frame: Vec<u8>, plain_bytes: usize) -> io::Result<()> {
+    /// Adds `frame` to the seek table, and sends it to the output thread.
+    fn write_frame(&mut self, frame: Vec<u8>, plain_bytes: usize) -> io::Result<()> {
         self.sizes.push((frame.len(), plain_bytes));
         self.frames.send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }

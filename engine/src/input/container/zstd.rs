@@ -1,4 +1,5 @@
-//! The calls of the zstd library. A lack of memory is an error of the kind `OutOfMemory`, so that nobody takes it for damage.
+//! The calls of the zstd library. A lack of memory is an error of the kind `OutOfMemory`, so that
+//! nobody takes it for damage.
 
 use std::io::{self, BufRead, Read};
 
@@ -11,7 +12,8 @@ use zstd::{
 
 use super::memory::{out_of_memory, reserve};
 
-/// Compresses `bytes` to one frame with a checksum, so that `zstd -d` notices damage too. It reuses the memory of `frame`.
+/// Compresses `bytes` to one frame with a checksum, so that `zstd -d` notices damage too. It reuses
+/// the memory of `frame`.
 pub fn compress_with_checksum(bytes: &[u8], level: i32, mut frame: Vec<u8>) -> io::Result<Vec<u8>> {
     let mut compressor = Compressor::new(level)?;
     compressor.include_checksum(true)?;
@@ -31,7 +33,8 @@ pub fn frame_bytes(frames: &[u8]) -> Option<usize> {
     zstd_safe::find_frame_compressed_size(frames).ok()
 }
 
-/// Decompresses all frames in order, with the largest window that `zstd --long` can choose. The memory is only used as the window fills.
+/// Decompresses all frames in order, with the largest window that `zstd --long` can choose. The
+/// memory is only used as the window fills.
 pub fn decoder(frames: impl BufRead) -> io::Result<impl Read> {
     let mut decoder = Decoder::with_buffer(frames)?;
     decoder.window_log_max(if cfg!(target_pointer_width = "64") { 31 } else { 30 })?;
@@ -54,7 +57,8 @@ impl<R: Read> Read for Stream<R> {
     }
 }
 
-/// Decompresses `frames` that hold at most `most_bytes`. Returns `None` if they are damaged, or hold more.
+/// Decompresses `frames` that hold at most `most_bytes`. Returns `None` if they are damaged, or
+/// hold more.
 pub fn decompress(frames: &[u8], most_bytes: usize) -> io::Result<Option<Vec<u8>>> {
     let mut plain = Vec::new();
     reserve(&mut plain, most_bytes)?;
@@ -66,8 +70,9 @@ pub fn decompress(frames: &[u8], most_bytes: usize) -> io::Result<Option<Vec<u8>
 pub struct Decompressor(Option<DCtx<'static>>);
 
 impl Decompressor {
-    /// Whether `frame` is sound, and has filled `plain` exactly. If not, `plain` has what comes before the damage.
-    pub fn fills(&mut self, frame: &[u8], plain: &mut [u8]) -> io::Result<bool> {
+    /// Decompresses `frame` into `plain`. Returns whether the frame is intact and has filled
+    /// `plain` exactly. If it is damaged, `plain` has what comes before the damage.
+    pub fn decompress_exact(&mut self, frame: &[u8], plain: &mut [u8]) -> io::Result<bool> {
         let context = match &mut self.0 {
             Some(context) => context,
             None => self.0.insert(context()?),
@@ -76,7 +81,8 @@ impl Decompressor {
     }
 }
 
-/// A context needs no more memory to decompress into a buffer that takes the whole content.
+/// Creates a decompression context. It allocates nothing more when it decompresses into a buffer
+/// that takes the whole content.
 fn context() -> io::Result<DCtx<'static>> {
     DCtx::try_create().ok_or_else(|| out_of_memory("zstd cannot allocate its context"))
 }
