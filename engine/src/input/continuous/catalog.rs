@@ -1,4 +1,5 @@
-//! Lists runs, bases and pieces. A reader lists only the folders that it needs, however long the archive is.
+//! Lists runs, bases and pieces. A reader lists only the folders that it needs, however long the
+//! archive is.
 
 use std::{
     cmp::Reverse,
@@ -18,6 +19,8 @@ pub fn is_continuous(path: &Path, unpacking: &Unpacking) -> bool {
     run_folders(path, unpacking).is_ok_and(|folders| !folders.is_empty())
 }
 
+/// The folders of the runs in `path`, or `path` itself if it is a run. They may have any version of
+/// the format.
 fn run_folders(path: &Path, unpacking: &Unpacking) -> Result<Vec<PathBuf>, Error> {
     let mut folders = match unpacking.stores_for(path)? {
         _ if unpacking.multi_file_backup_unpacked_from(path).is_some() => {
@@ -45,6 +48,7 @@ pub fn list_archive_runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<WalAr
         );
         return Err(Error::Io(io::Error::other(message)));
     }
+
     let mut runs =
         Vec::from_iter(folders.iter().filter_map(|folder| WalArchiverRun::parse(folder)));
     order::sort(&mut runs, unpacking)?;
@@ -55,29 +59,34 @@ pub fn list_archive_runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<WalAr
 #[derive(Clone, Debug)]
 pub struct ArchiveRunListing {
     pub base_snapshots: Vec<BaseSnapshot>,
-    /// For each folder of pieces, the entry that they follow.
+    /// For each folder of pieces, the index of the entry that they follow.
     pub raft_index_before_each_wal_dir: Vec<u64>,
+    /// The notes about changes of the writer's clock.
     pub steps: Vec<ClockChangeNote>,
-    /// The files of the steps and those about the bases, each with its entry.
+    /// The files of the notes about clocks and about bases, each with the index of its entry.
     pub notes: Vec<(u64, PathBuf)>,
     /// The length of all bases and notes.
     pub bytes: u64,
 }
 
 impl WalArchiverRun {
+    /// Lists the bases, notes and folders of this run, but not the pieces in these folders.
     pub fn contents(&self, unpacking: &Unpacking) -> Result<ArchiveRunListing, Error> {
-        let listed = list(&self.path, Listed::FilesAndFolders, unpacking)?;
+        let listed = list_or_empty(&self.path, Listed::FilesAndFolders, unpacking)?;
         let mut bases =
             Vec::from_iter(listed.files.iter().filter_map(|file| BaseSnapshot::parse(&file.path)));
         bases.stable_sort_by_key(|base| (base.index, base.time));
         let mut folders =
             Vec::from_iter(listed.folders.iter().filter_map(|folder| Self::parse_folder(folder)));
         folders.sort_unstable();
+
         let paths = || listed.files.iter().map(|file| &file.path);
         let mut steps = Vec::from_iter(paths().filter_map(|path| ClockChangeNote::parse(path)));
-        // The late note of a deposed writer has the number of its successor's start.
+        // A writer that has lost the lock may store a late note with the same number as its
+        // successor's start note. The start note wins.
         steps.stable_sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
         steps.dedup_by_key(|step| step.number);
+
         let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
         Ok(ArchiveRunListing {
             base_snapshots: bases,
@@ -120,13 +129,17 @@ pub fn list_archived_log_files(
     unpacking: &Unpacking,
 ) -> Result<Vec<ArchivedLogFile>, Error> {
     let mut pieces = Vec::from_iter(
-        list(folder, Listed::Files, unpacking)?.files.iter().filter_map(ArchivedLogFile::parse),
+        list_or_empty(folder, Listed::Files, unpacking)?
+            .files
+            .iter()
+            .filter_map(ArchivedLogFile::parse),
     );
     pieces.stable_sort_by_key(|piece| (piece.preceding_index, Reverse(piece.end.reach())));
     Ok(pieces)
 }
 
-/// Groups sorted pieces: each that adds something, with those that it covers.
+/// Groups sorted pieces. Each group is a piece that reaches further than all before it, with the
+/// following pieces that it covers.
 pub fn group_by_covering_file(
     pieces: Vec<ArchivedLogFile>,
 ) -> Vec<(ArchivedLogFile, Vec<ArchivedLogFile>)> {
@@ -140,8 +153,12 @@ pub fn group_by_covering_file(
     groups
 }
 
-/// As in an object store, a folder that the writer has just removed is an empty one.
-fn list(path: &Path, listed: Listed, unpacking: &Unpacking) -> Result<FolderListing, Error> {
+/// Lists a folder. As in an object store, a folder that the writer has just removed is empty.
+fn list_or_empty(
+    path: &Path,
+    listed: Listed,
+    unpacking: &Unpacking,
+) -> Result<FolderListing, Error> {
     match unpacking.list_folder(path, listed) {
         Err(error) if error.is_gone() => Ok(FolderListing::default()),
         listing => listing,

@@ -1,7 +1,11 @@
-//! What the times of an archive are worth if a writer's clock has stepped.
+//! Corrects the times in an archive whose writer's clock has jumped.
 //!
-//! Entries keep the times that the clock showed. Nothing says on which side of a step the clock was right, so this module pairs a step
-//! back with the leap that it undoes or that undoes it, moves the times between them, and names the span in which a time is doubtful.
+//! A *step* is any jump of the clock, and a *leap* is a step forwards. A step is *measured* if a
+//! running writer has observed it, so that its size is exact.
+//!
+//! Entries keep the times that the clock showed. Nothing says on which side of a step the clock was
+//! right, so this module pairs a step back with the leap that it undoes or that undoes it, moves
+//! the times between them, and names the span in which a time is doubtful.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -15,34 +19,36 @@ use crate::{
 pub const MIN_CLOCK_JUMP: Duration = Duration::from_secs(1);
 
 /// A clock that nobody has corrected for so long counts as right.
-const SETTLED: Duration = Duration::from_secs(7 * 24 * 3600);
+const SETTLING_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A machine that has started with a wrong clock corrects it within this time.
-const BOOT: Duration = Duration::from_secs(900);
+const BOOT_CORRECTION_TIME: Duration = Duration::from_secs(900);
 
 /// Pieces are merged by the hour, so only a longer distance between their names suggests a leap.
-const LEAP: Duration = Duration::from_secs(2 * 3600);
+const MIN_INFERRED_LEAP: Duration = Duration::from_secs(2 * 3600);
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// An entry, and the position of its run in the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Spot {
+struct EntryPosition {
     run: usize,
     index: u64,
 }
 
-/// A step that came after one entry, and before the entry that follows `until`.
+/// A step of the clock `from` one time `to` another. It came after the entry `after`, and before
+/// the entry that follows `until`.
 #[derive(Clone, Copy, Debug)]
-struct Change {
-    after: Spot,
-    until: Spot,
+struct ClockStep {
+    after: EntryPosition,
+    until: EntryPosition,
     from: Time,
     to: Time,
     is_measured: bool,
 }
 
-impl Change {
+impl ClockStep {
+    /// The size of the step, in either direction.
     fn size(&self) -> Duration {
         self.from.since(self.to) + self.to.since(self.from)
     }
@@ -51,72 +57,80 @@ impl Change {
         self.from.since(self.to) > MIN_CLOCK_JUMP
     }
 
+    /// Whether both steps were measured, and have the same size within [`MIN_CLOCK_JUMP`].
     fn cancels_exactly(&self, other: &Self) -> bool {
         self.is_measured
             && other.is_measured
             && self.size().abs_diff(other.size()) <= MIN_CLOCK_JUMP
     }
 
-    /// How long the clock was wrong, if this step back and `leap` cancel each other. A step between two writers includes their pause.
+    /// Returns how long the clock was wrong, or `None` unless this step back and `leap` can cancel
+    /// each other. A step between two writers includes their pause, so its size is not exact.
     fn distance(&self, leap: &Self, leap_is_earlier: bool) -> Option<Duration> {
         let (start, end) =
             if leap_is_earlier { (leap.to, self.from) } else { (self.to, leap.from) };
-        // An end long before the start is the time of yet another clock, and not near.
+        // The distance is absolute, because an end long before the start comes from yet another
+        // clock.
         let distance = end.since(start).max(start.since(end));
-        let is_alike = self.size().abs_diff(leap.size()) <= MIN_CLOCK_JUMP + self.size() / 20;
-        let fits = match leap.is_measured {
-            true => is_alike,
+
+        // The sizes may differ by 5%.
+        let has_similar_size =
+            self.size().abs_diff(leap.size()) <= MIN_CLOCK_JUMP + self.size() / 20;
+        let can_cancel = match leap.is_measured {
+            true => has_similar_size,
             false if self.size() < MINUTE => false,
-            false if is_alike => distance < SETTLED,
-            false => leap_is_earlier && distance < BOOT && leap.size() > self.size(),
+            false if has_similar_size => distance < SETTLING_TIME,
+            false => {
+                leap_is_earlier && distance < BOOT_CORRECTION_TIME && leap.size() > self.size()
+            }
         };
-        (fits && leap.to > leap.from).then_some(distance)
+        (can_cancel && leap.to > leap.from).then_some(distance)
     }
 }
 
+/// A reason to doubt the times in some span.
 #[derive(Clone, Copy, Debug)]
 enum Doubt {
     /// The clock leapt, and came back.
-    Ahead {
-        leap: Change,
-        back: Change,
-    },
+    Ahead { leap: ClockStep, back: ClockStep },
     /// The clock went back, and was corrected.
-    Behind {
-        back: Change,
-        leap: Change,
-    },
-    Back(Change),
-    Leap(Change),
+    Behind { back: ClockStep, leap: ClockStep },
+    /// The clock went back, and no leap fits that.
+    Back(ClockStep),
+    /// A measured leap that no step back fits.
+    Leap(ClockStep),
 }
 
 impl Doubt {
+    /// The first and the last time that may be wrong.
     fn span(&self) -> (Time, Time) {
         match self {
             Self::Ahead { leap, back } => (leap.from, back.to),
             Self::Behind { back, leap } => (back.from, leap.to),
-            Self::Back(back) => (back.to, back.from.plus(SETTLED)),
-            Self::Leap(leap) => (leap.from.minus(SETTLED), leap.to),
+            Self::Back(back) => (back.to, back.from.plus(SETTLING_TIME)),
+            Self::Leap(leap) => (leap.from.minus(SETTLING_TIME), leap.to),
         }
     }
 
-    fn touches(&self, time: Time) -> bool {
-        let follows = |start: Time| (start..=start.plus(SETTLED)).contains(&time);
+    /// Whether this makes `time` doubtful.
+    fn affects(&self, time: Time) -> bool {
+        let is_soon_after = |start: Time| (start..=start.plus(SETTLING_TIME)).contains(&time);
         let (first, last) = self.span();
         let is_within = (first.minus(MIN_CLOCK_JUMP)..=last.plus(MIN_CLOCK_JUMP)).contains(&time);
         match self {
             // The pair is a guess, and the clock may still be behind.
             Self::Ahead { leap, back } | Self::Behind { back, leap } => {
                 is_within
-                    || (!back.cancels_exactly(leap) && (follows(back.from) || follows(back.to)))
+                    || (!back.cancels_exactly(leap)
+                        && (is_soon_after(back.from) || is_soon_after(back.to)))
             }
-            Self::Back(back) => follows(back.from) || follows(back.to),
+            Self::Back(back) => is_soon_after(back.from) || is_soon_after(back.to),
             Self::Leap(_) => is_within,
         }
     }
 
-    fn text(&self) -> String {
-        let (what, Change { after, from, to, .. }, end) = match self {
+    fn message(&self) -> String {
+        let (verb, ClockStep { after, from, to, .. }, end) = match self {
             Self::Ahead { leap, back } => ("jumped", leap, Some(back)),
             Self::Behind { back, leap } => ("ran backwards", back, Some(leap)),
             Self::Back(back) => ("ran backwards", back, None),
@@ -125,7 +139,7 @@ impl Doubt {
         let end = end.map(|end| format!(", and returned by entry {}", end.until.index));
         let (first, last) = self.span();
         format!(
-            "the archiver's clock {what} from {from} to {to} after entry {}{}: the times from {first} to {last} may be wrong",
+            "the archiver's clock {verb} from {from} to {to} after entry {}{}: the times from {first} to {last} may be wrong",
             after.index,
             end.unwrap_or_default()
         )
@@ -135,176 +149,187 @@ impl Doubt {
 /// The steps of the clocks that wrote an archive. The default knows none.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiverClockJumps {
+    /// The paths of the runs, in order.
     runs: Vec<PathBuf>,
-    oldest_base: Option<Spot>,
-    changes: Vec<Change>,
+    oldest_base: Option<EntryPosition>,
+    steps: Vec<ClockStep>,
     doubts: Vec<Doubt>,
 }
 
 impl ArchiverClockJumps {
-    /// Reads the writers' notes. Where there are none, the names of the pieces stand in for them. Listing those costs a request for
-    /// each folder, so it is only done `thoroughly`, or if the bases are out of order.
+    /// Reads the steps from the writers' notes. Before the first note, it infers them from the
+    /// names of the pieces. Listing those costs a request for each folder, so that is only done
+    /// `thoroughly`, or if the times of the bases are out of order.
     pub fn read(
         runs: &[WalArchiverRun],
         thoroughly: bool,
         unpacking: &Unpacking,
     ) -> Result<Self, Error> {
-        let all: Vec<ArchiveRunListing> =
+        let listings: Vec<ArchiveRunListing> =
             runs.iter().map(|run| run.contents(unpacking)).collect::<Result<_, _>>()?;
-        let noted = Vec::from_iter(all.iter().enumerate().flat_map(|(run, contents)| {
+        let noted = Vec::from_iter(listings.iter().enumerate().flat_map(|(run, contents)| {
             contents.steps.iter().map(
                 move |&ClockChangeNote { index, from, to, is_measured, .. }| {
-                    let after = Spot { run, index };
-                    Change { after, until: after, from, to, is_measured }
+                    let after = EntryPosition { run, index };
+                    ClockStep { after, until: after, from, to, is_measured }
                 },
             )
         }));
-        let mut changes = match thoroughly || is_out_of_order(runs, &all, unpacking)? {
-            true => by_names(runs, &all, noted.first().map(|first| first.after), unpacking)?,
+
+        let mut steps = match thoroughly || is_out_of_order(runs, &listings, unpacking)? {
+            true => {
+                infer_steps(runs, &listings, noted.first().map(|first| first.after), unpacking)?
+            }
             false => Vec::new(),
         };
-        changes.extend(noted);
-        let oldest_base = (0..).zip(&all).find_map(|(run, contents)| {
-            Some(Spot { run, index: contents.base_snapshots.first()?.index })
+        steps.extend(noted);
+
+        let oldest_base = (0..).zip(&listings).find_map(|(run, contents)| {
+            Some(EntryPosition { run, index: contents.base_snapshots.first()?.index })
         });
         let runs = runs.iter().map(|run| run.path.clone()).collect();
-        Ok(Self { runs, oldest_base, doubts: paired(&changes), changes })
+        Ok(Self { runs, oldest_base, doubts: pair_steps(&steps), steps })
     }
 
-    /// Describes the steps that make `time` doubtful, or else all.
+    /// Describes the steps that make `time` doubtful, or all doubtful steps if there is no `time`.
     pub fn describe_clock_jumps(&self, time: Option<Time>) -> impl Iterator<Item = String> {
         self.doubts
             .iter()
-            .filter(move |it| time.is_none_or(|time| it.touches(time)))
-            .map(Doubt::text)
+            .filter(move |it| time.is_none_or(|time| it.affects(time)))
+            .map(Doubt::message)
     }
 
     /// Describes the steps that make `time` or a later one doubtful.
     pub fn describe_clock_jumps_since(&self, time: Time) -> impl Iterator<Item = String> {
         self.doubts
             .iter()
-            .filter(move |it| it.touches(time) || it.span().1 >= time)
-            .map(Doubt::text)
+            .filter(move |it| it.affects(time) || it.span().1 >= time)
+            .map(Doubt::message)
     }
 
-    fn spot(&self, run: &WalArchiverRun, index: u64) -> Option<Spot> {
+    /// Locates the entry `index` of `run`. Returns `None` if the run is unknown, or if no time is
+    /// doubtful, so that there is nothing to correct.
+    fn position_of(&self, run: &WalArchiverRun, index: u64) -> Option<EntryPosition> {
         self.doubts.first()?;
-        Some(Spot { run: self.runs.iter().position(|path| *path == run.path)?, index })
+        Some(EntryPosition { run: self.runs.iter().position(|path| *path == run.path)?, index })
     }
 
     /// Whether a step back is known after the entry `index`.
     pub fn has_backward_jump_after(&self, run: &WalArchiverRun, index: u64) -> bool {
-        self.spot(run, index).is_some_and(|spot| {
-            self.changes.iter().any(|it| it.is_back() && (it.after..=it.until).contains(&spot))
+        self.position_of(run, index).is_some_and(|position| {
+            self.steps.iter().any(|it| it.is_back() && (it.after..=it.until).contains(&position))
         })
     }
 
-    /// Corrects a `time` by which the entry `index` was committed.
+    /// Corrects a `time` by which the entry `index` was committed. If several steps affect it, the
+    /// latest result wins.
     pub fn corrected_upper_bound(&self, run: &WalArchiverRun, index: u64, time: Time) -> Time {
-        let Some(spot) = self.spot(run, index) else { return time };
-        let moved = self.doubts.iter().filter_map(|doubt| match doubt {
-            Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
-                Some(time.minus(back.size())).filter(|moved| *moved >= leap.from)
+        let Some(position) = self.position_of(run, index) else { return time };
+        let corrected = self.doubts.iter().filter_map(|doubt| match doubt {
+            Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&position) => {
+                Some(time.minus(back.size())).filter(|corrected| *corrected >= leap.from)
             }
-            Doubt::Behind { back, leap } if back.after < spot && spot <= leap.until => {
+            Doubt::Behind { back, leap } if back.after < position && position <= leap.until => {
                 Some(time.plus(back.size().max(leap.size())).min(time.max(leap.to)))
             }
             // Without an earlier base, later times would only make the archive unreadable.
-            Doubt::Back(back) if back.after < spot && self.oldest_base <= Some(back.after) => {
-                (time.since(back.to) < SETTLED).then(|| time.plus(back.size()))
+            Doubt::Back(back) if back.after < position && self.oldest_base <= Some(back.after) => {
+                (time.since(back.to) < SETTLING_TIME).then(|| time.plus(back.size()))
             }
             _ => None,
         });
-        moved.max().unwrap_or(time)
+        corrected.max().unwrap_or(time)
     }
 
-    /// Corrects a `time` before which the entry `index`, or the next one, was not committed.
+    /// Corrects a `time` before which the entry `index`, or the next one, was not committed. If
+    /// several steps affect it, the earliest result wins.
     pub fn corrected_lower_bound(&self, run: &WalArchiverRun, index: u64, time: Time) -> Time {
-        let Some(spot) = self.spot(run, index) else { return time };
-        let moved = self.doubts.iter().filter_map(|doubt| match doubt {
-            Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
+        let Some(position) = self.position_of(run, index) else { return time };
+        let corrected = self.doubts.iter().filter_map(|doubt| match doubt {
+            Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&position) => {
                 Some(time.minus(leap.size()).max(time.min(leap.from)))
             }
-            Doubt::Behind { back, leap } if back.until < spot && spot <= leap.after => {
-                Some(time.plus(back.size())).filter(|moved| *moved <= leap.to)
+            Doubt::Behind { back, leap } if back.until < position && position <= leap.after => {
+                Some(time.plus(back.size())).filter(|corrected| *corrected <= leap.to)
             }
             _ => None,
         });
-        moved.min().unwrap_or(time)
+        corrected.min().unwrap_or(time)
     }
 }
 
-/// Gives each step back the nearest leap that fits it.
-fn paired(changes: &[Change]) -> Vec<Doubt> {
+/// Pairs each step back with the nearest leap that can cancel it. A leap that is left over only
+/// counts if it was measured, because it may otherwise be a pause of the writer.
+fn pair_steps(steps: &[ClockStep]) -> Vec<Doubt> {
     let (backs, mut leaps): (Vec<_>, Vec<_>) =
-        changes.iter().copied().enumerate().partition(|(_, change)| change.is_back());
+        steps.iter().copied().enumerate().partition(|(_, step)| step.is_back());
     let mut doubts = Vec::new();
-    for (own, back) in backs {
-        let fitting = leaps
-            .iter()
-            .enumerate()
-            .filter_map(|(at, (other, leap))| Some((back.distance(leap, *other < own)?, at)));
-        doubts.push(match fitting.min().map(|(_, at)| leaps.remove(at)) {
-            Some((other, leap)) if other < own => Doubt::Ahead { leap, back },
+    for (back_order, back) in backs {
+        let candidates = leaps.iter().enumerate().filter_map(|(index, (leap_order, leap))| {
+            Some((back.distance(leap, *leap_order < back_order)?, index))
+        });
+        doubts.push(match candidates.min().map(|(_, index)| leaps.remove(index)) {
+            Some((leap_order, leap)) if leap_order < back_order => Doubt::Ahead { leap, back },
             Some((_, leap)) => Doubt::Behind { back, leap },
             None => Doubt::Back(back),
         });
     }
+
     doubts.extend(leaps.iter().filter(|(_, it)| it.is_measured).map(|(_, it)| Doubt::Leap(*it)));
     doubts
 }
 
+/// Whether the times of the bases and of the runs' ends go back by a minute or more anywhere.
 fn is_out_of_order(
     runs: &[WalArchiverRun],
-    all: &[ArchiveRunListing],
+    listings: &[ArchiveRunListing],
     unpacking: &Unpacking,
 ) -> Result<bool, Error> {
     let mut times = Vec::new();
-    for (run, contents) in runs.iter().zip(all) {
+    for (run, contents) in runs.iter().zip(listings) {
         times.extend(contents.base_snapshots.iter().map(|base| base.time));
         times.extend(
             run.last_log_file(contents, unpacking)?
                 .map(|piece| piece.end.earliest_time_of_next_commit),
         );
     }
-    Ok(!times.is_sorted_by(|one, next| one.since(*next) < MINUTE))
+    Ok(!times.is_sorted_by(|earlier, next| earlier.since(*next) < MINUTE))
 }
 
-/// The steps that the names of the pieces show, up to the first note.
-fn by_names(
+/// Infers steps from the times in the names of the pieces, up to the `first_note`.
+fn infer_steps(
     runs: &[WalArchiverRun],
-    all: &[ArchiveRunListing],
-    noted: Option<Spot>,
+    listings: &[ArchiveRunListing],
+    first_note: Option<EntryPosition>,
     unpacking: &Unpacking,
-) -> Result<Vec<Change>, Error> {
+) -> Result<Vec<ClockStep>, Error> {
+    // For each piece: its last entry, whether it is empty, and its time.
     let mut ends = Vec::new();
-    for (position, (run, contents)) in runs.iter().zip(all).enumerate() {
-        let spot = |index| Spot { run: position, index };
+    for (run_index, (run, contents)) in runs.iter().zip(listings).enumerate() {
+        let position_of = |index| EntryPosition { run: run_index, index };
         for after in contents
             .raft_index_before_each_wal_dir
             .iter()
-            .filter(|it| noted.is_none_or(|end| spot(**it) < end))
+            .filter(|it| first_note.is_none_or(|end| position_of(**it) < end))
         {
             let pieces = list_archived_log_files(&run.folder_for_entries_after(*after), unpacking)?;
             ends.extend(pieces.iter().map(|it| {
                 (
-                    spot(it.end.index),
+                    position_of(it.end.index),
                     it.preceding_index == it.end.index,
                     it.end.earliest_time_of_next_commit,
                 )
             }));
         }
     }
+
     ends.sort_unstable();
-    // The order of the pieces without entries is unknown, so only those count that advance the time.
-    ends.dedup_by(|next, one| next.0 == one.0 && next.2 <= one.2);
-    let changes =
-        ends.iter().zip(ends.iter().skip(1)).map(|(&(after, _, from), &(until, _, to))| Change {
-            after,
-            until,
-            from,
-            to,
-            is_measured: false,
-        });
-    Ok(changes.filter(|change| change.is_back() || change.size() > LEAP).collect())
+    // The order of the pieces without entries is unknown, so only those count that advance the
+    // time.
+    ends.dedup_by(|next, previous| next.0 == previous.0 && next.2 <= previous.2);
+
+    let steps = ends.iter().zip(ends.iter().skip(1)).map(|(&(after, _, from), &(until, _, to))| {
+        ClockStep { after, until, from, to, is_measured: false }
+    });
+    Ok(steps.filter(|step| step.is_back() || step.size() > MIN_INFERRED_LEAP).collect())
 }

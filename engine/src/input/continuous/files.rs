@@ -25,9 +25,12 @@ impl BaseSnapshot {
     }
 }
 
+/// The CRC-32C of everything that `file` yields.
 pub fn crc_of(mut file: impl Read) -> io::Result<u32> {
+    const READ_BYTES: u64 = 1 << 20;
+
     let (mut crc, mut bytes) = (0, Vec::new());
-    while file.by_ref().take(1 << 20).read_to_end(&mut bytes)? > 0 {
+    while file.by_ref().take(READ_BYTES).read_to_end(&mut bytes)? > 0 {
         crc = crc32c::extend(crc, &bytes);
         bytes.clear();
     }
@@ -35,13 +38,14 @@ pub fn crc_of(mut file: impl Read) -> io::Result<u32> {
 }
 
 impl ArchivedLogFile {
-    /// Returns `None` unless the length and all checksums are right.
+    /// Reads the piece. Returns `None` unless its length and all checksums are right.
     pub fn read_if_intact(&self, unpacking: &Unpacking) -> Result<Option<Vec<u8>>, Error> {
         Ok(Some(self.read(unpacking)?)
             .filter(|bytes| self.has_expected_length && block::is_sound(bytes)))
     }
 
-    /// The blocks that are intact. A piece that the writer has just merged has none.
+    /// Reads the blocks that are intact. A piece that the writer has just merged and removed has
+    /// none.
     pub fn blocks(
         &self,
         run: &WalArchiverRun,
@@ -60,6 +64,7 @@ impl ArchivedLogFile {
         Ok(blocks)
     }
 
+    /// Reads the piece, but no more than the length in its name.
     pub(super) fn read(&self, unpacking: &Unpacking) -> Result<Vec<u8>, Error> {
         let file = unpacking.bytes(&self.path, &Silent)?;
         Ok(file.read(0..file.size().min(self.bytes))?)

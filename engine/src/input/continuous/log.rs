@@ -12,11 +12,11 @@ use crate::{
     input::archive::{Error, Unpacking},
 };
 
-/// How often the folders are listed again before a piece counts as missing. A listing beside a merge can miss both the parts and
-/// the whole.
-const LISTINGS: u32 = 3;
+/// How often the folders are listed again before a piece counts as missing. A listing beside a
+/// merge can miss both the parts and the whole.
+const MAX_LISTINGS: u32 = 3;
 
-/// Why a log does not go on.
+/// Why the log cannot be read further.
 #[derive(Debug)]
 pub enum ArchivedLogError {
     /// The text names a damaged or missing piece.
@@ -25,57 +25,63 @@ pub enum ArchivedLogError {
     ReadFailed(PathBuf, Error),
 }
 
-/// The blocks that follow an entry.
+/// Reads the blocks that follow an entry.
 pub struct ArchivedLogReader<'l> {
     run: &'l WalArchiverRun,
+    /// For each folder of pieces, the index of the entry that they follow.
     folders: &'l [u64],
     unpacking: &'l Unpacking,
+    /// The last entry that was read, and the earliest time of the next commit.
     reached: (u64, Time),
-    /// The last entry that a name has promised.
+    /// The last entry that must exist according to the name of a piece or folder.
     promised: u64,
-    unlisted: &'l [u64],
-    listed: VecDeque<ArchivedLogFile>,
+    unlisted_folders: &'l [u64],
+    listed_pieces: VecDeque<ArchivedLogFile>,
+    /// How often listing was started since the last block was returned.
     listings: u32,
     /// A piece, its bytes, and the offset of its next frame.
     open: Option<(ArchivedLogFile, Vec<u8>, usize)>,
-    /// Damage only counts if no other block has the entries.
+    /// The message about a damaged piece. It is only reported if no other block has the entries.
     damage: Option<String>,
 }
 
 impl<'l> ArchivedLogReader<'l> {
+    /// Creates a reader for the entries that follow `index`.
     pub fn after(
         index: u64,
         run: &'l WalArchiverRun,
         folders: &'l [u64],
         unpacking: &'l Unpacking,
     ) -> Self {
-        let (reached, listed) = ((index, Time::from_seconds(0)), VecDeque::new());
+        let (reached, listed_pieces) = ((index, Time::from_seconds(0)), VecDeque::new());
         let mut log = Self {
             run,
             folders,
             unpacking,
             reached,
             promised: 0,
-            unlisted: &[],
-            listed,
+            unlisted_folders: &[],
+            listed_pieces,
             listings: 0,
             open: None,
             damage: None,
         };
-        log.list_again();
+        log.restart_listing();
         log
     }
 
-    /// Returns false if that has not helped before.
-    fn list_again(&mut self) -> bool {
+    /// Forgets the listed pieces, and starts again at the folder of the next entry. Returns false
+    /// if that was already tried too often without progress.
+    fn restart_listing(&mut self) -> bool {
         let first = self.folders.partition_point(|after| *after < self.reached.0).saturating_sub(1);
-        self.unlisted = self.folders.get(first..).unwrap_or_default();
-        self.listed.clear();
+        self.unlisted_folders = self.folders.get(first..).unwrap_or_default();
+        self.listed_pieces.clear();
         self.listings += 1;
-        self.listings <= LISTINGS
+        self.listings <= MAX_LISTINGS
     }
 
-    /// The next block. Its first entries may have come before.
+    /// Returns the next block, or `None` at the end of the log. It may begin with entries that were
+    /// already returned.
     pub fn next_block(&mut self) -> Result<Option<EntryBlock>, ArchivedLogError> {
         loop {
             let Some((piece, bytes, offset)) = &mut self.open else {
@@ -91,6 +97,7 @@ impl<'l> ArchivedLogReader<'l> {
                 self.open = None;
                 continue;
             }
+
             let block = next_body(bytes, offset)
                 .map_or(Ok(None), |body| EntryBlock::open(body, self.run, self.unpacking));
             let block = match block {
@@ -99,11 +106,12 @@ impl<'l> ArchivedLogReader<'l> {
                 block => block
                     .map_err(|error| ArchivedLogError::ReadFailed(piece.path.clone(), error))?,
             };
-            let goes_on = |block: &EntryBlock| {
+
+            let continues_log = |block: &EntryBlock| {
                 block.after <= self.reached.0
                     && (block.last, block.earliest_time_of_next_commit) > self.reached
             };
-            if let Some(block) = block.filter(goes_on) {
+            if let Some(block) = block.filter(continues_log) {
                 (self.reached, self.listings, self.damage) =
                     ((block.last, block.earliest_time_of_next_commit), 0, None);
                 return Ok(Some(block));
@@ -111,35 +119,40 @@ impl<'l> ArchivedLogReader<'l> {
         }
     }
 
+    /// Opens the next piece that continues the log, and returns false at its end. A gap is only an
+    /// error once listing again has not closed it.
     fn open_next(&mut self) -> Result<bool, ArchivedLogError> {
         loop {
-            let lacking = match (self.listed.pop_front(), self.unlisted.split_first()) {
-                (Some(piece), _) if piece.end.reach() <= self.reached => continue,
-                (Some(piece), _) if piece.preceding_index > self.reached.0 => piece.preceding_index,
-                (Some(piece), _) => match piece.read(self.unpacking) {
-                    Ok(bytes) => {
-                        self.promised = self.promised.max(piece.end.index);
-                        self.open = Some((piece, bytes, 0));
-                        return Ok(true);
+            let missing_up_to =
+                match (self.listed_pieces.pop_front(), self.unlisted_folders.split_first()) {
+                    (Some(piece), _) if piece.end.reach() <= self.reached => continue,
+                    (Some(piece), _) if piece.preceding_index > self.reached.0 => {
+                        piece.preceding_index
                     }
-                    Err(error) if error.is_gone() => piece.end.index,
-                    Err(error) => return Err(ArchivedLogError::ReadFailed(piece.path, error)),
-                },
-                (None, Some((after, later))) => {
-                    let folder = self.run.folder_for_entries_after(*after);
-                    self.listed = list_archived_log_files(&folder, self.unpacking)
-                        .map_err(|error| ArchivedLogError::ReadFailed(folder, error))?
-                        .into();
-                    (self.unlisted, self.promised) = (later, self.promised.max(*after));
-                    continue;
-                }
-                (None, None) if self.promised > self.reached.0 => self.promised,
-                (None, None) => return Ok(false),
-            };
-            if !self.list_again() {
+                    (Some(piece), _) => match piece.read(self.unpacking) {
+                        Ok(bytes) => {
+                            self.promised = self.promised.max(piece.end.index);
+                            self.open = Some((piece, bytes, 0));
+                            return Ok(true);
+                        }
+                        Err(error) if error.is_gone() => piece.end.index,
+                        Err(error) => return Err(ArchivedLogError::ReadFailed(piece.path, error)),
+                    },
+                    (None, Some((after, later))) => {
+                        let folder = self.run.folder_for_entries_after(*after);
+                        self.listed_pieces = list_archived_log_files(&folder, self.unpacking)
+                            .map_err(|error| ArchivedLogError::ReadFailed(folder, error))?
+                            .into();
+                        (self.unlisted_folders, self.promised) = (later, self.promised.max(*after));
+                        continue;
+                    }
+                    (None, None) if self.promised > self.reached.0 => self.promised,
+                    (None, None) => return Ok(false),
+                };
+            if !self.restart_listing() {
                 return Err(ArchivedLogError::DamagedOrMissingFile(
                     self.damage.take().unwrap_or_else(|| {
-                        missing_entries_message(self.run, self.reached.0, lacking)
+                        missing_entries_message(self.run, self.reached.0, missing_up_to)
                     }),
                 ));
             }

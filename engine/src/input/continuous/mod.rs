@@ -1,7 +1,13 @@
 //! The continuous archive: base snapshots, and the committed entries of the log with their times.
 //!
-//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`WalArchiverRun`] and [`ArchivedLogFile`] need no key.
-//! [`ArchivedLogReader`] reads the entries of a run, and [`Tail`] those of a running member. This module applies no entry and writes no file.
+//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so
+//! [`WalArchiverRun`] and [`ArchivedLogFile`] need no key. [`ArchivedLogReader`] reads the entries
+//! of a run, and [`Tail`] those of a running member. This module applies no entry and writes no
+//! file.
+//!
+//! A *run* is a stretch of raft entries without a gap. It consists of *bases*, which are compressed
+//! snapshots, and of *pieces*, the WAL chunks that follow them. A piece is a sequence of *blocks*
+//! of entries. The *writer* is the archiver that holds the lock.
 //!
 //! Start at [`list_archive_runs`].
 

@@ -1,4 +1,5 @@
-//! The names of the folders and files. They say all that the writer needs to resume, and have no keys or values.
+//! The names of the folders and files. They say all that the writer needs to resume, and have no
+//! keys or values.
 
 use std::path::{Path, PathBuf};
 
@@ -11,11 +12,12 @@ use crate::{
 /// The version of the format.
 pub const FORMAT: u64 = 1;
 
-/// A stretch of one history without a gap.
+/// A run: a stretch of one history without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalArchiverRun {
     pub path: PathBuf,
     pub number: u64,
+    /// Rises when the cluster is restored. The name of the folder calls it `history`.
     pub timeline_number: u64,
     pub cluster: ClusterId,
     /// Each block repeats this, so that one of another run is recognised.
@@ -23,6 +25,8 @@ pub struct WalArchiverRun {
 }
 
 impl WalArchiverRun {
+    /// Describes a new run in the archive `dest`, without creating its folder. `started` is rounded
+    /// to the milliseconds that the name can hold.
     pub fn new(
         dest: &Path,
         (number, history): (u64, u64),
@@ -48,13 +52,13 @@ impl WalArchiverRun {
     }
 
     pub(super) fn parse(path: &Path) -> Option<Self> {
-        let [_, number, history, cluster, started] = fields(path, "")?;
+        let [_, number, history, cluster, started] = name_fields(path, "")?;
         Some(Self {
             path: path.to_owned(),
             number: number.strip_prefix("run")?.parse().ok()?,
             timeline_number: history.strip_prefix("history")?.parse().ok()?,
             cluster: cluster.parse().ok()?,
-            started: time(started)?,
+            started: parse_millis(started)?,
         })
     }
 
@@ -63,6 +67,7 @@ impl WalArchiverRun {
         self.path.join(format!("log-{after:012}"))
     }
 
+    /// The entry that the pieces in the folder at `path` follow, or `None` if it is no such folder.
     pub fn parse_folder(path: &Path) -> Option<u64> {
         path.file_name()?.to_str()?.strip_prefix("log-")?.parse().ok()
     }
@@ -73,13 +78,14 @@ impl WalArchiverRun {
 pub enum BaseSnapshotOrigin {
     /// The member sent it.
     Sent,
-    /// The archive gave it, and its HashKV is the member's.
+    /// It was replayed from the archive, and has the same HashKV as the member.
     Replayed,
-    /// The member sent it, because the archive gave another HashKV.
+    /// The member sent it, because replaying the archive gave another HashKV.
     SentAfterHashMismatch,
 }
 
 impl BaseSnapshotOrigin {
+    /// The word in the name of the base.
     fn word(self) -> &'static str {
         match self {
             Self::Sent => "sent",
@@ -89,7 +95,7 @@ impl BaseSnapshotOrigin {
     }
 }
 
-/// A compressed snapshot.
+/// A base: a compressed snapshot from which the entries of its run can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BaseSnapshot {
     /// Raft index of its last entry.
@@ -106,9 +112,10 @@ pub struct BaseSnapshot {
 impl BaseSnapshot {
     pub fn path(&self, run: &WalArchiverRun) -> PathBuf {
         let Self { index, revision, crc, .. } = self;
-        let (time, made, age) =
+        let (time, origin_word, age) =
             (millis(self.time), self.origin.word(), if self.is_encrypted { ".age" } else { "" });
-        run.path.join(format!("base-{index:012}-{revision}-{time}-{made}-{crc:08x}.db.zst{age}"))
+        run.path
+            .join(format!("base-{index:012}-{revision}-{time}-{origin_word}-{crc:08x}.db.zst{age}"))
     }
 
     /// The path of the writer's note about this base.
@@ -117,30 +124,31 @@ impl BaseSnapshot {
     }
 
     pub fn parse(path: &Path) -> Option<Self> {
-        let plain = fields(path, ".db.zst");
-        let ["base", index, revision, written, made, crc] =
-            plain.or_else(|| fields(path, ".db.zst.age"))?
+        let plain = name_fields(path, ".db.zst");
+        let ["base", index, revision, committed_by, origin_word, crc] =
+            plain.or_else(|| name_fields(path, ".db.zst.age"))?
         else {
             return None;
         };
         Some(Self {
             index: index.parse().ok()?,
             revision: revision.parse().ok()?,
-            time: time(written)?,
+            time: parse_millis(committed_by)?,
             origin: [
                 BaseSnapshotOrigin::Sent,
                 BaseSnapshotOrigin::Replayed,
                 BaseSnapshotOrigin::SentAfterHashMismatch,
             ]
             .into_iter()
-            .find(|one| one.word() == made)?,
+            .find(|origin| origin.word() == origin_word)?,
             crc: u32::from_str_radix(crc, 16).ok()?,
             is_encrypted: plain.is_none(),
         })
     }
 }
 
-/// A writer's note that the entries after `index` have the times of another clock: it has started, or its clock has stepped.
+/// A writer's note that the entries after `index` have the times of another clock, because the
+/// writer has started or its clock has stepped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockChangeNote {
     /// Orders the notes of a run.
@@ -149,11 +157,13 @@ pub struct ClockChangeNote {
     /// The last time by the old clock, and the first by the new one.
     pub from: Time,
     pub to: Time,
-    /// Whether both are the same instant. Before a start, an unknown time has passed.
+    /// Whether `from` and `to` are the same instant. This is false for a start, before which an
+    /// unknown time has passed.
     pub is_measured: bool,
 }
 
 impl ClockChangeNote {
+    /// Whether the clock went backwards.
     pub fn is_back(&self) -> bool {
         self.from.since(self.to) > MIN_CLOCK_JUMP
     }
@@ -166,18 +176,25 @@ impl ClockChangeNote {
     }
 
     pub(super) fn parse(path: &Path) -> Option<Self> {
-        let ["clock", index, number, from, to, kind @ ("step" | "start")] = fields(path, ".txt")?
+        let ["clock", index, number, from, to, kind @ ("step" | "start")] =
+            name_fields(path, ".txt")?
         else {
             return None;
         };
         let (number, index) = (number.parse().ok()?, index.parse().ok()?);
-        Some(Self { number, index, from: time(from)?, to: time(to)?, is_measured: kind == "step" })
+        Some(Self {
+            number,
+            index,
+            from: parse_millis(from)?,
+            to: parse_millis(to)?,
+            is_measured: kind == "step",
+        })
     }
 }
 
-/// The entry that a note of either kind belongs to.
+/// The entry that a note about a base or about the clock belongs to.
 pub(super) fn noted_index(path: &Path) -> Option<u64> {
-    match fields(path, ".json") {
+    match name_fields(path, ".json") {
         Some(["about", index, _]) => index.parse().ok(),
         _ => ClockChangeNote::parse(path).map(|step| step.index),
     }
@@ -191,20 +208,21 @@ pub struct ArchivedLogEnd {
     /// No later entry was committed before this time.
     pub earliest_time_of_next_commit: Time,
     pub term: u64,
-    /// Id of the last request, or 0 if it is unknown. A restored cluster repeats indexes and terms, but not these ids.
+    /// Id of the last request, or 0 if it is unknown. A restored cluster repeats indexes and terms,
+    /// but not these ids.
     pub request: u64,
     /// The release line of the member.
     pub line: Line,
 }
 
 impl ArchivedLogEnd {
-    /// Orders ends by how much they know.
+    /// A key that orders ends by how far they reach: by their last entry, and then by their time.
     pub fn reach(&self) -> (u64, Time) {
         (self.index, self.earliest_time_of_next_commit)
     }
 }
 
-/// A file of blocks, with the entries that follow `after`.
+/// A piece: a file of blocks, with the entries that follow `preceding_index`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchivedLogFile {
     pub path: PathBuf,
@@ -212,16 +230,23 @@ pub struct ArchivedLogFile {
     pub end: ArchivedLogEnd,
     /// The length of the file when it was written.
     pub bytes: u64,
+    /// Whether the file had that length when it was listed.
     pub has_expected_length: bool,
 }
 
 impl ArchivedLogFile {
+    /// Describes a new piece in `folder`, without writing it.
     pub fn new(folder: &Path, after: u64, end: ArchivedLogEnd, bytes: u64) -> Self {
-        let ArchivedLogEnd { index, earliest_time_of_next_commit: current, term, request, line } =
-            end;
+        let ArchivedLogEnd {
+            index,
+            earliest_time_of_next_commit: next_commit,
+            term,
+            request,
+            line,
+        } = end;
         let name = format!(
             "{after:012}-{index:012}-{}-{term}-{request:x}-{line}-{bytes}.piece",
-            millis(current)
+            millis(next_commit)
         );
         Self {
             path: folder.join(name),
@@ -233,10 +258,11 @@ impl ArchivedLogFile {
     }
 
     pub(super) fn parse(file: &Stored) -> Option<Self> {
-        let [after, index, current, term, request, line, bytes] = fields(&file.path, ".piece")?;
+        let [after, index, next_commit, term, request, line, bytes] =
+            name_fields(&file.path, ".piece")?;
         let end = ArchivedLogEnd {
             index: index.parse().ok()?,
-            earliest_time_of_next_commit: time(current)?,
+            earliest_time_of_next_commit: parse_millis(next_commit)?,
             term: term.parse().ok()?,
             request: u64::from_str_radix(request, 16).ok()?,
             line: Line::of(&format!("{line}.0"))?,
@@ -258,10 +284,11 @@ pub fn millis(time: Time) -> u64 {
     time.since(Time::from_seconds(0)).as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-fn time(millis: &str) -> Option<Time> {
+fn parse_millis(millis: &str) -> Option<Time> {
     millis.parse().ok().map(Time::from_millis)
 }
 
-fn fields<'p, const N: usize>(path: &'p Path, suffix: &str) -> Option<[&'p str; N]> {
+/// Splits the file name before `suffix` at its dashes, if that gives exactly `N` fields.
+fn name_fields<'p, const N: usize>(path: &'p Path, suffix: &str) -> Option<[&'p str; N]> {
     Vec::from_iter(path.file_name()?.to_str()?.strip_suffix(suffix)?.split('-')).try_into().ok()
 }

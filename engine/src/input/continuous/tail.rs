@@ -1,6 +1,7 @@
 //! Follows the WAL of a running member, and hands out the entries that are committed.
 //!
-//! It holds no lock and keeps no file open, so it neither hinders a restart nor keeps a purged segment on the disk.
+//! It holds no lock and keeps no file open, so it neither hinders a restart nor keeps a purged
+//! segment on the disk.
 
 use std::{
     collections::VecDeque,
@@ -16,10 +17,11 @@ use crate::{
 };
 
 /// How many bytes are read at a time, unless a record is longer.
-const STEP: u64 = 256 << 10;
+const READ_BYTES: u64 = 256 << 10;
 
-/// The first bytes of a frame hold the checksum of the whole log up to there.
-const HEAD: usize = 16;
+/// The first bytes of a frame hold the checksum of the whole log up to there, so this many of them
+/// identify the frame.
+const FRAME_HEAD_BYTES: usize = 16;
 
 /// An entry, or a snapshot that the leader sent instead of the entries up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,76 +33,83 @@ pub struct Committed {
     pub is_snapshot: bool,
 }
 
-/// A place in a growing log.
+/// A reader of a WAL that a running member appends to.
 #[derive(Debug)]
 pub struct Tail {
     dir: PathBuf,
     segment: SegmentName,
     offset: u64,
+    /// The WAL's running checksum at `offset`.
     crc: u32,
     /// The offset and the head of the last frame that was read.
-    seen: (u64, Vec<u8>),
+    last_frame: (u64, Vec<u8>),
     /// The index at which reading began.
-    first: u64,
+    first_index: u64,
+    /// The highest index that is known to be committed.
     commit: u64,
-    /// What was read, and not yet handed out. A later leader may overrule all after `commit`.
+    /// The entries that were read but not yet returned. A later leader may replace those after
+    /// `commit`.
     pending: VecDeque<Committed>,
 }
 
 impl Tail {
-    /// Begins some way before the entry `index`, or as early as the log allows.
+    /// Starts one segment before the one that holds the entry `index`, or as early as the log
+    /// allows.
     pub fn before(index: u64, dir: &Path) -> io::Result<Self> {
-        let all = segments(dir)?;
-        let place = all.iter().take_while(|name| name.index <= index).count().saturating_sub(2);
-        let none = || io::Error::new(io::ErrorKind::NotFound, "there are no WAL segments");
-        let segment = *all.get(place).ok_or_else(none)?;
-        let (seen, pending) = Default::default();
+        let names = segments(dir)?;
+        let start = names.iter().take_while(|name| name.index <= index).count().saturating_sub(2);
+        let no_segments = || io::Error::new(io::ErrorKind::NotFound, "there are no WAL segments");
+        let segment = *names.get(start).ok_or_else(no_segments)?;
+        let (last_frame, pending) = Default::default();
         Ok(Self {
             dir: dir.to_owned(),
             segment,
             offset: 0,
             crc: 0,
-            seen,
-            first: segment.index,
+            last_frame,
+            first_index: segment.index,
             commit: 0,
             pending,
         })
     }
 
-    /// Whether what was read is still there. It is not after a purge, a restore, or the repair of a torn end.
+    /// Whether the last frame that was read is still there. It is not after a purge, a restore, or
+    /// the repair of a torn end.
     pub fn holds(&self) -> bool {
-        let (offset, head) = &self.seen;
+        let (offset, head) = &self.last_frame;
         self.read(*offset, head.len() as u64).is_ok_and(|found| found == *head)
     }
 
-    /// The next committed entry. With the index and the term of the last entry that the member has `applied`, it ends there.
+    /// Returns the next committed entry, if there is one yet. `applied` is the index and the term
+    /// of the last entry that the member has applied, and no later entry is returned.
     pub fn next_committed(&mut self, applied: Option<(u64, u64)>) -> io::Result<Option<Committed>> {
         loop {
-            // An idle member does not write its commit index. Its word alone is not enough, because the file may still have an
-            // overruled entry at that index.
-            if let Some((index, _)) =
-                applied.filter(|&(index, term)| index > self.commit && self.has(index, term))
+            // An idle member does not write its commit index, so its applied index counts too. The
+            // term must match, because the file may still have a replaced entry at that index.
+            if let Some((index, _)) = applied
+                .filter(|&(index, term)| index > self.commit && self.has_pending(index, term))
             {
                 self.commit = index;
             }
+
             match self.pending.front().map(|next| (next.index, next.is_snapshot)) {
                 // A snapshot need not show in the applied index before the next entry.
                 Some((next, false)) if applied.is_some_and(|(index, _)| next > index) => {
                     return Ok(None);
                 }
                 Some((next, _)) if next <= self.commit => return Ok(self.pending.pop_front()),
-                _ if self.read_on()? => {}
+                _ if self.read_more()? => {}
                 _ => return Ok(None),
             }
         }
     }
 
-    fn has(&self, index: u64, term: u64) -> bool {
-        self.pending.binary_search_by_key(&(index, term), |one| (one.index, one.term)).is_ok()
+    fn has_pending(&self, index: u64, term: u64) -> bool {
+        self.pending.binary_search_by_key(&(index, term), |entry| (entry.index, entry.term)).is_ok()
     }
 
-    /// Returns false at the end of the log.
-    fn read_on(&mut self) -> io::Result<bool> {
+    /// Reads more records, or moves on to the next segment. Returns false at the end of the log.
+    fn read_more(&mut self) -> io::Result<bool> {
         if self.read_records()? {
             return Ok(true);
         }
@@ -109,65 +118,79 @@ impl Tail {
         else {
             return Ok(false);
         };
-        // The member may have finished this segment between the two looks.
+
+        // The member may have finished this segment between the read and the listing.
         if self.read_records()? {
             return Ok(true);
         }
         if !self.holds() {
             return Ok(false);
         }
-        let head = read(&self.dir, next, 0, HEAD as u64)?;
+
+        // The next segment begins with the checksum at which this one must have ended.
+        let head = read(&self.dir, next, 0, FRAME_HEAD_BYTES as u64)?;
         if Records::new(&head, self.crc, wal::Tail::Closed)
             .next()
             .is_none_or(|record| record.is_err())
         {
-            // Damage hides records, which may have overruled these.
+            // Damage hides records, which may have replaced the uncommitted entries.
             self.drop_after(self.commit);
         }
-        (self.segment, self.offset, self.crc, self.seen) = (next, 0, 0, (0, head));
+        (self.segment, self.offset, self.crc, self.last_frame) = (next, 0, 0, (0, head));
         Ok(true)
     }
 
-    /// Reads up to the first frame that is not whole. A later call finds it whole, or replaced after a crash.
+    /// Reads one batch of records, up to the first incomplete frame, and returns whether there was
+    /// one. A later call finds that frame complete, or replaced after a crash.
     fn read_records(&mut self) -> io::Result<bool> {
-        let mut bytes = self.read(self.offset, STEP)?;
+        let mut bytes = self.read(self.offset, READ_BYTES)?;
         let needed =
             frame::length(Raw::new(&bytes).u64_le(0).unwrap_or_default()) + 2 * frame::WORD_BYTES;
-        if needed > STEP {
+        if needed > READ_BYTES {
             bytes = self.read(self.offset, needed)?;
         }
+
         let (start, mut records) = (self.offset, Records::new(&bytes, self.crc, wal::Tail::Closed));
         let mut last = None;
         while let Some(Ok(record)) = records.next() {
             let Ok(payload) = record.payload() else { break };
-            self.take(payload);
+            self.apply_record(payload);
             (self.offset, self.crc, last) =
                 (start + records.offset(), records.crc(), Some(record.offset));
         }
+
         if let Some(offset) = last {
-            self.seen =
-                (start + offset, bytes.iter().skip(offset as usize).take(HEAD).copied().collect());
+            self.last_frame = (
+                start + offset,
+                bytes.iter().skip(offset as usize).take(FRAME_HEAD_BYTES).copied().collect(),
+            );
         }
         Ok(last.is_some())
     }
 
-    fn take(&mut self, payload: Payload) {
+    /// Updates the pending entries and the commit index by one record. An entry replaces all from
+    /// its index on. A snapshot mark that matches no pending entry came from the leader, and
+    /// replaces the uncommitted entries.
+    fn apply_record(&mut self, payload: Payload) {
         match payload {
             Payload::Entry(entry) => {
                 let (index, term, kind) =
                     (entry.index(), entry.term(), entry.r#type.unwrap_or_default());
                 self.drop_after(index.saturating_sub(1));
-                self.require_reaching(index.saturating_sub(1));
+                self.drop_before_gap(index.saturating_sub(1));
                 let data = entry.data.unwrap_or_default();
                 self.pending.push_back(Committed { index, term, kind, data, is_snapshot: false });
             }
             Payload::State(state) => {
-                self.require_reaching(state.commit());
+                self.drop_before_gap(state.commit());
                 self.commit = self.commit.max(state.commit());
             }
             Payload::Snapshot(mark) => {
                 let (index, term) = (mark.index(), mark.term());
-                if index > self.commit && index >= self.first && !self.has(index, term) {
+                if index > self.commit
+                    && index >= self.first_index
+                    && !self.has_pending(index, term)
+                {
                     self.drop_after(self.commit);
                     self.pending.push_back(Committed {
                         index,
@@ -181,15 +204,16 @@ impl Tail {
         }
     }
 
-    /// If the log jumps to `index`, a later commit index says nothing about the entries before the jump.
-    fn require_reaching(&mut self, index: u64) {
+    /// Drops the uncommitted entries if the pending ones end before `index`. After such a jump of
+    /// the log, a later commit index says nothing about them.
+    fn drop_before_gap(&mut self, index: u64) {
         if self.pending.back().is_some_and(|last| last.index < index) {
             self.drop_after(self.commit);
         }
     }
 
     fn drop_after(&mut self, index: u64) {
-        self.pending.truncate(self.pending.partition_point(|one| one.index <= index));
+        self.pending.truncate(self.pending.partition_point(|entry| entry.index <= index));
     }
 
     fn read(&self, offset: u64, len: u64) -> io::Result<Vec<u8>> {
@@ -199,12 +223,13 @@ impl Tail {
 
 fn read(dir: &Path, segment: SegmentName, offset: u64, len: u64) -> io::Result<Vec<u8>> {
     let mut file = os::open_input(&dir.join(segment.to_string()))?;
-    let mut bytes = Vec::with_capacity(len.min(STEP) as usize);
+    let mut bytes = Vec::with_capacity(len.min(READ_BYTES) as usize);
     file.seek(SeekFrom::Start(offset))?;
     file.take(len).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
+/// The names of the segments in `dir`, in order.
 fn segments(dir: &Path) -> io::Result<Vec<SegmentName>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
