@@ -11,15 +11,19 @@ use crate::{
     input::archive::{Error, Spool, TempFilePolicy},
 };
 
+/// The size of the write buffer in front of the temporary file.
+const FILE_BUFFER_BYTES: usize = 1 << 20;
+
+/// A seekable output that moves from memory to a temporary file when it becomes too long.
 pub(super) enum Buffer {
-    /// With the most bytes that stay here.
+    /// The bytes, the policy for the temporary file, and the length above which they move there.
     Memory(Cursor<Vec<u8>>, TempFilePolicy, usize),
     File(BufWriter<Spool>),
 }
 
 impl Buffer {
-    pub fn new(plaintext: &TempFilePolicy, memory_bytes: usize) -> Self {
-        Self::Memory(Cursor::default(), plaintext.clone(), memory_bytes)
+    pub fn new(policy: &TempFilePolicy, memory_bytes: usize) -> Self {
+        Self::Memory(Cursor::default(), policy.clone(), memory_bytes)
     }
 
     /// Returns what was written, and the file if there is one. `label` names it in errors.
@@ -40,13 +44,13 @@ impl Buffer {
 
 impl Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if let Self::Memory(memory, plaintext, most) = self
-            && memory.get_ref().len() + bytes.len() > *most
+        if let Self::Memory(memory, policy, max_bytes) = self
+            && memory.get_ref().len() + bytes.len() > *max_bytes
         {
-            let mut file = plaintext.spool(None)?;
+            let mut file = policy.spool(None)?;
             file.write_all(memory.get_ref())?;
             file.seek(SeekFrom::Start(memory.position()))?;
-            *self = Self::File(BufWriter::with_capacity(1 << 20, file));
+            *self = Self::File(BufWriter::with_capacity(FILE_BUFFER_BYTES, file));
         }
         match self {
             Self::Memory(memory, ..) => memory.write(bytes),

@@ -9,7 +9,7 @@ use super::{
     scan::{Scan, Scanned},
     spool::ValueSpool,
     stop::Stop,
-    summaries::{Collecting, Summaries},
+    summaries::{Summaries, SummariesBuilder},
     tree::{PageTreeSummary, Trees},
 };
 use crate::{
@@ -29,10 +29,14 @@ use crate::{
     keyspace::snapshot::{Digest, FullSnapshotFacts, TRAILER},
 };
 
-/// Up to this many records, and this many bytes each, the summaries and the outline stay in memory. A job then needs no disk.
-const IN_MEMORY: (u64, usize) = (750_000, 96 << 20);
+/// Up to this many records, the summaries and the outline begin in memory, so that a job needs no
+/// disk.
+const MAX_RECORDS_IN_MEMORY: u64 = 750_000;
+/// Above this size, the summaries or the outline move from memory to a temporary file.
+const MAX_BYTES_IN_MEMORY: usize = 96 << 20;
 
-/// What an outline does not say about its snapshot, and the file that has the values.
+/// A compressed snapshot that is read through its outline. It has the file with the values, and the
+/// facts about the snapshot that the outline does not show.
 #[derive(Debug)]
 pub(crate) struct StillCompressedDb {
     pub container: Container,
@@ -40,7 +44,7 @@ pub(crate) struct StillCompressedDb {
     /// The meta page of the snapshot.
     pub meta: Meta,
     pub tree_summary: PageTreeSummary,
-    /// The length of its own database, before any log was applied.
+    /// The length of the outline, before any WAL entries were applied.
     len_bytes: usize,
     /// The digest that follows the snapshot's database.
     digest: Option<Digest>,
@@ -51,16 +55,18 @@ pub(crate) struct StillCompressedDb {
     /// Where the pages go if they are unpacked later.
     pub temp_file_policy: archive::TempFilePolicy,
     pub value_spool: ValueSpool,
-    /// The beginning of a restored db.
+    /// The leaf pages of the db that a restore will write, if they were copied during the pass.
     pub leaf_pages_written_during_scan: Option<PrewrittenLeaves>,
 }
 
 impl StillCompressedDb {
-    /// Reads `archive` once, and returns the database of its outline. Returns `None` unless it is a compressed snapshot
-    /// in which everything is right that is `wanted` to be confirmed. A restore of the live records names the `directory` for its db.
+    /// Reads `archive` once, and returns the database of its outline. Returns `None` unless it is a
+    /// compressed snapshot that passes all checks that `wanted` asks for. A restore of the live
+    /// records names the `directory` for its db.
     ///
     /// # Errors
-    /// If the file cannot be read or decrypted, a temporary file cannot be written, or the work was interrupted.
+    /// If the file cannot be read or decrypted, a temporary file cannot be written, or the work was
+    /// interrupted.
     pub fn read(
         archive: &Archive,
         access: Access,
@@ -69,10 +75,12 @@ impl StillCompressedDb {
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Self)>, archive::Error> {
         let Some(container) = archive.container()? else { return Ok(None) };
-        Stop::optional(Self::of(container, archive, access, wanted, directory, progress))
+        Stop::optional(Self::build(container, archive, access, wanted, directory, progress))
     }
 
-    fn of(
+    /// Summarises all pages in one pass, writes the outline from the summaries, and compares its
+    /// status hash with the manifest.
+    fn build(
         container: Container,
         archive: &Archive,
         access: Access,
@@ -80,25 +88,30 @@ impl StillCompressedDb {
         directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<(Source, Self), Stop> {
-        let (label, plaintext) = (archive.path(), archive.temp_file_policy.clone());
+        let (label, temp_file_policy) = (archive.path(), archive.temp_file_policy.clone());
         let facts = plausible_facts(&container)?;
-        let memory_bytes = if facts.entries <= IN_MEMORY.0 { IN_MEMORY.1 } else { 0 };
-        let buffer = || Buffer::new(&plaintext, memory_bytes);
+        let memory_bytes =
+            if facts.entries <= MAX_RECORDS_IN_MEMORY { MAX_BYTES_IN_MEMORY } else { 0 };
+        let buffer = || Buffer::new(&temp_file_policy, memory_bytes);
         let (page_size, size_bytes) = (facts.page_size as usize, facts.total_size);
-        let mut summaries = Collecting::new(buffer());
+
+        let mut summaries = SummariesBuilder::new(buffer());
         let scan = Scan { container: &container, page_size, size_bytes, wanted, progress };
-        let (scanned, ahead) =
-            PrewrittenLeaves::during(&container, facts.page_size, directory, |filling| {
-                scan.run(&mut summaries, filling)
+        let (scanned, prewritten) =
+            PrewrittenLeaves::fill_during(&container, facts.page_size, directory, |filler| {
+                scan.run(&mut summaries, filler)
             })?;
-        let (meta, (digest, hashed)) = (meta(&scanned.metas, facts)?, digests(scanned)?);
+        let (meta, (digest, hashed)) =
+            (checked_meta(&scanned.metas, facts)?, checked_digests(scanned)?);
+
         let summaries = summaries.finish(label, access)?;
-        let (written, shape) = write(summaries, meta, wanted, buffer(), progress)?;
+        let (outline, tree_summary) = write_outline(summaries, meta, wanted, buffer(), progress)?;
         Stop::unless(
-            (shape.status_hash.crc.value(), shape.status_hash.entries)
+            (tree_summary.status_hash.crc.value(), tree_summary.status_hash.entries)
                 == (facts.hash, facts.entries),
         )?;
-        let (source, _) = written.into_source(label, access)?;
+
+        let (source, _) = outline.into_source(label, access)?;
         let len_bytes = source.len();
         Ok((
             source,
@@ -106,14 +119,14 @@ impl StillCompressedDb {
                 container,
                 scan_needs: wanted,
                 meta,
-                tree_summary: shape,
+                tree_summary,
                 len_bytes,
                 digest,
                 file_hasher: hashed,
                 access,
-                temp_file_policy: plaintext,
+                temp_file_policy,
                 value_spool: ValueSpool::default(),
-                leaf_pages_written_during_scan: ahead,
+                leaf_pages_written_during_scan: prewritten,
             },
         ))
     }
@@ -129,17 +142,18 @@ impl StillCompressedDb {
             - self.tree_summary.totals.pages.free * u64::from(self.meta.page_size)
     }
 
-    /// How many bytes a log has added to its `database`.
+    /// How many bytes applying a WAL has added to `database`, which is the outline.
     pub fn bytes_added_by_wal(&self, database: &[u8]) -> u64 {
         database.len().saturating_sub(self.len_bytes) as u64
     }
 
-    /// Whether a log was applied to its `database`.
+    /// Whether a WAL was applied to `database`, which is the outline.
     pub fn has_applied_wal(&self, database: &[u8]) -> bool {
         self.bytes_added_by_wal(database) > 0
     }
 
-    /// What its `database` stands for. A digest counts only if it was confirmed, and no log was applied since.
+    /// Describes the full snapshot that the outline `database` stands for. A digest counts only if
+    /// it was confirmed, and no WAL was applied since.
     pub fn full_snapshot_facts(&self, database: &[u8]) -> FullSnapshotFacts<'_> {
         let (mut meta, added) = (self.meta, self.bytes_added_by_wal(database));
         meta.high_water_mark.0 += added / u64::from(meta.page_size);
@@ -157,24 +171,26 @@ impl StillCompressedDb {
     }
 }
 
-/// The facts of the manifest, if all frames besides the chunks are sound and the sizes are those of a db or a snapshot.
+/// The facts of the manifest, if all frames besides the chunks are sound and the sizes are those of
+/// a db or a snapshot.
 fn plausible_facts(container: &Container) -> Result<&Facts, Stop> {
     Stop::unless(container.has_sound_ends() && container.check_other_frames()?.is_empty())?;
     let facts = &container.manifest().ok_or(Stop::Doubt)?.facts;
-    let after = container.plain_bytes().checked_sub(facts.total_size);
-    Stop::unless([Some(0), Some(TRAILER as u64)].contains(&after))?;
+    let trailer_bytes = container.plain_bytes().checked_sub(facts.total_size);
+    Stop::unless([Some(0), Some(TRAILER as u64)].contains(&trailer_bytes))?;
     Stop::unless(layout::WRITTEN_PAGE_SIZES.contains(&facts.page_size)).map(|()| facts)
 }
 
 /// The meta in use, if both `pages` are regular and agree with the manifest.
-fn meta(pages: &[u8], facts: &Facts) -> Result<Meta, Stop> {
+fn checked_meta(pages: &[u8], facts: &Facts) -> Result<Meta, Stop> {
     let db = Db::from_bytes(pages, Limits::default())?;
     Stop::unless((db.meta().page_size, db.size_bytes()) == (facts.page_size, facts.total_size))?;
     Stop::unless(meta_findings(&db).is_empty()).map(|()| *db.meta())
 }
 
-/// The digest after the database, and the SHA-256 of both.
-fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Sha256Hasher>), Stop> {
+/// Returns the digest after the database. If the pass has hashed the database, this confirms the
+/// digest, and also returns the hash of the whole file.
+fn checked_digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Sha256Hasher>), Stop> {
     let digest = scanned.trailer.first_chunk().copied().map(Digest);
     let Some(mut hashed) = scanned.hashed else { return Ok((digest, None)) };
     Stop::unless(digest.is_none_or(|digest| digest == hashed.digest()))?;
@@ -182,7 +198,8 @@ fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Sha256Hasher>), S
     Ok((digest, Some(hashed)))
 }
 
-fn write(
+/// Writes the outline to `buffer`, with the page size of the snapshot.
+fn write_outline(
     summaries: Summaries,
     meta: Meta,
     wanted: StreamingScanNeeds,
@@ -195,7 +212,7 @@ fn write(
         ..Options::default()
     };
     let mut writer = Writer::new(buffer, options)?;
-    let shape = Trees::new(&summaries, meta, wanted, progress).write(&mut writer)?;
+    let tree_summary = Trees::new(&summaries, meta, wanted, progress).write(&mut writer)?;
     summaries.source.check()?;
-    Ok((writer.finish()?.seal(TxId(meta.txid.0.max(1)))?.0, shape))
+    Ok((writer.finish()?.seal(TxId(meta.txid.0.max(1)))?.0, tree_summary))
 }

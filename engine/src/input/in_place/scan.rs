@@ -1,12 +1,13 @@
 //! The pass over a compressed snapshot: summarises its pages, and computes its digest.
 //!
-//! A page begins wherever a header has the id of its place. Free pages keep such headers, and may claim overflow pages that
-//! have been reused since. So a page with another header inside is left out, and no byte is summarised twice.
+//! A page begins wherever a header has the id of its place. Free pages keep such headers, and may
+//! claim overflow pages that have been reused since. So a page with another header inside is left
+//! out, and no byte is summarised twice.
 
 use super::{
     IntegrityLevel, StreamingScanNeeds,
     stop::Stop,
-    summaries::{Collecting, Run},
+    summaries::{Run, SummariesBuilder},
     summary::Summariser,
 };
 use crate::{
@@ -17,10 +18,12 @@ use crate::{
     keyspace::rewrite::LeafPageFiller,
 };
 
-/// No longer page is read into memory. With etcd's default limit for requests, a leaf has less than 8 MiB.
-const LONGEST_PAGE_BYTES: u64 = 64 << 20;
+/// Maximum length of a page that spans chunks, because it is assembled in memory. With etcd's
+/// default limit for requests, a leaf has less than 8 MiB.
+const MAX_PAGE_BYTES: u64 = 64 << 20;
 
-/// The parameters of the pass. The sizes are those of the manifest; the caller compares them with the meta pages.
+/// The parameters of the pass. The sizes are those of the manifest; the caller compares them with
+/// the meta pages.
 pub(super) struct Scan<'s> {
     pub container: &'s Container,
     pub page_size: usize,
@@ -41,26 +44,31 @@ pub(super) struct Scanned {
 }
 
 /// The pages of one chunk.
-struct Pages {
-    whole: Run,
-    /// Where the first page begins in the chunk. The bytes before it may continue one of an earlier chunk.
+struct ChunkPages {
+    /// The summaries of the pages that end in this chunk.
+    complete: Run,
+    /// Where the first page begins in the chunk. The bytes before it may continue one of an earlier
+    /// chunk.
     first: usize,
     /// The page that continues in the next chunk.
-    cut: Option<Cut>,
+    partial: Option<PartialPage>,
 }
 
-/// The beginning of a page.
-struct Cut {
+/// The beginning of a page that continues in a later chunk.
+struct PartialPage {
     id: PageId,
     bytes: Vec<u8>,
+    /// The length of the whole page, with its overflow pages.
     len_bytes: usize,
 }
 
 impl Scan<'_> {
+    /// Decompresses each chunk once, and adds its pages to `summaries`. A `filler` gets each chunk
+    /// too. Pages are summarised in parallel, apart from those that span chunks.
     pub fn run(
         &self,
-        summaries: &mut Collecting,
-        filling: Option<&LeafPageFiller<'_>>,
+        summaries: &mut SummariesBuilder,
+        filler: Option<&LeafPageFiller<'_>>,
     ) -> Result<Scanned, Stop> {
         self.progress.begin("read", self.container.plain_bytes());
         let hashed = (self.wanted.integrity_level >= IntegrityLevel::TreeAndDigest)
@@ -68,24 +76,36 @@ impl Scan<'_> {
         let hints =
             if hashed.is_some() { self.container.sha256_intermediate_states()? } else { None };
         let hints = hints.as_ref().unwrap_or(Sha256IntermediateStates::NONE);
-        let (mut scanned, mut cut) = (Scanned { hashed, ..Scanned::default() }, None);
-        let in_order = |start, bytes: &[u8], (mut pages, chain): (Pages, PrehashedSpans)| {
-            let (database, trailer) = self.split(start, bytes);
-            scanned.hashed.iter_mut().for_each(|hashed| hashed.add_chained(database, &chain));
-            scanned.metas.extend(database.iter().take(2 * self.page_size - scanned.metas.len()));
-            scanned.trailer.extend_from_slice(trailer);
-            let longer = cut.take().and_then(|cut| self.resume(cut, database, &mut pages));
-            cut = pages.cut.or(longer);
-            summaries.add(pages.whole)?;
-            filling.inspect(|it| it.passed(start..start + bytes.len() as u64));
-            self.progress.advance(bytes.len() as u64);
-            Ok(self.progress.go_on()?)
+        let (mut scanned, mut partial) = (Scanned { hashed, ..Scanned::default() }, None);
+
+        let in_order =
+            |start, bytes: &[u8], (mut pages, prehashed): (ChunkPages, PrehashedSpans)| {
+                let (database, trailer) = self.split(start, bytes);
+                scanned
+                    .hashed
+                    .iter_mut()
+                    .for_each(|hashed| hashed.add_chained(database, &prehashed));
+                scanned
+                    .metas
+                    .extend(database.iter().take(2 * self.page_size - scanned.metas.len()));
+                scanned.trailer.extend_from_slice(trailer);
+                let unfinished = partial
+                    .take()
+                    .and_then(|partial| self.continue_page(partial, database, &mut pages));
+                partial = pages.partial.or(unfinished);
+                summaries.add(pages.complete)?;
+                filler.inspect(|it| it.passed(start..start + bytes.len() as u64));
+                self.progress.advance(bytes.len() as u64);
+                Ok(self.progress.go_on()?)
+            };
+        let in_parallel = |start, bytes: &[u8]| -> Result<_, Stop> {
+            filler.inspect(|it| it.copy(start, bytes));
+            Ok((
+                self.summarise_chunk(start, bytes)?,
+                hints.chain(start, self.split(start, bytes).0),
+            ))
         };
-        let at_once = |start, bytes: &[u8]| -> Result<_, Stop> {
-            filling.inspect(|it| it.copy(start, bytes));
-            Ok((self.pages(start, bytes)?, hints.chain(start, self.split(start, bytes).0)))
-        };
-        Stop::unless(self.container.pass(|_| true, at_once, in_order)?).map(|()| scanned)
+        Stop::unless(self.container.pass(|_| true, in_parallel, in_order)?).map(|()| scanned)
     }
 
     /// Splits the chunk at `start` into its part of the database and the rest.
@@ -93,43 +113,58 @@ impl Scan<'_> {
         bytes.split_at(self.size_bytes.saturating_sub(start).min(bytes.len() as u64) as usize)
     }
 
-    fn pages(&self, start: u64, bytes: &[u8]) -> Result<Pages, Stop> {
+    /// Summarises the pages of the chunk at `start`. A page with another page's header inside it is
+    /// left out.
+    fn summarise_chunk(&self, start: u64, bytes: &[u8]) -> Result<ChunkPages, Stop> {
         let page_size = self.page_size as u64;
         Stop::unless(start.is_multiple_of(page_size))?;
         if self.wanted.integrity_level >= IntegrityLevel::TreeDigestAndPageChecksums {
             Stop::unless(self.container.has_sums_at(start, bytes)?)?;
         }
+
         let (bytes, _) = self.split(start, bytes);
-        let head = |at: usize| {
-            let page = Page::claimed(PageId((start + at as u64) / page_size), &bytes[at..])?;
-            let is_own = page.header.id == page.id.0 && page.header.flags.is_known();
-            is_own.then(|| (at, page.id, page.physical() * page_size))
+        let header_at = |offset: usize| {
+            let page =
+                Page::claimed(PageId((start + offset as u64) / page_size), &bytes[offset..])?;
+            let is_page_start = page.header.id == page.id.0 && page.header.flags.is_known();
+            is_page_start.then(|| (offset, page.id, page.physical() * page_size))
         };
-        let mut heads = (0..bytes.len()).step_by(self.page_size).filter_map(head).peekable();
-        let first = heads.peek().map_or(bytes.len(), |(at, ..)| *at);
-        let mut pages = Pages { whole: Run::default(), first, cut: None };
+        let mut headers = (0..bytes.len()).step_by(self.page_size).filter_map(header_at).peekable();
+
+        let first = headers.peek().map_or(bytes.len(), |(offset, ..)| *offset);
+        let mut pages = ChunkPages { complete: Run::default(), first, partial: None };
         let mut summariser = Summariser::new(self.wanted);
-        while let Some((at, id, len)) = heads.next() {
-            let next = heads.peek().map(|(at, ..)| *at);
-            let room = &bytes[at..next.unwrap_or(bytes.len())];
-            if len <= room.len() as u64 {
-                let page = Page::alone(id, &room[..len as usize])?;
-                pages.whole.add(&mut summariser, &page, start + at as u64);
-            } else if next.is_none() && len <= LONGEST_PAGE_BYTES {
-                pages.cut = Some(Cut { id, bytes: room.to_vec(), len_bytes: len as usize });
+        while let Some((offset, id, len)) = headers.next() {
+            let next = headers.peek().map(|(offset, ..)| *offset);
+            let available = &bytes[offset..next.unwrap_or(bytes.len())];
+            if len <= available.len() as u64 {
+                let page = Page::alone(id, &available[..len as usize])?;
+                pages.complete.add(&mut summariser, &page, start + offset as u64);
+            } else if next.is_none() && len <= MAX_PAGE_BYTES {
+                pages.partial =
+                    Some(PartialPage { id, bytes: available.to_vec(), len_bytes: len as usize });
             }
         }
         Ok(pages)
     }
 
-    /// Continues a page with the `bytes` of the next chunk, and adds it to the `pages` of that. Returns it if it is longer still.
-    fn resume(&self, mut cut: Cut, bytes: &[u8], pages: &mut Pages) -> Option<Cut> {
-        cut.bytes.extend_from_slice(&bytes[..pages.first.min(cut.len_bytes - cut.bytes.len())]);
-        if cut.bytes.len() < cut.len_bytes {
-            return (pages.first == bytes.len()).then_some(cut);
+    /// Continues a page with the `bytes` of the next chunk. A complete page is added to that
+    /// chunk's `pages`. An incomplete one is returned, unless another page begins inside it.
+    fn continue_page(
+        &self,
+        mut partial: PartialPage,
+        bytes: &[u8],
+        pages: &mut ChunkPages,
+    ) -> Option<PartialPage> {
+        partial
+            .bytes
+            .extend_from_slice(&bytes[..pages.first.min(partial.len_bytes - partial.bytes.len())]);
+        if partial.bytes.len() < partial.len_bytes {
+            return (pages.first == bytes.len()).then_some(partial);
         }
-        let (page, offset) = (Page::claimed(cut.id, &cut.bytes)?, cut.id.0 * self.page_size as u64);
-        pages.whole.add(&mut Summariser::new(self.wanted), &page, offset);
+        let (page, offset) =
+            (Page::claimed(partial.id, &partial.bytes)?, partial.id.0 * self.page_size as u64);
+        pages.complete.add(&mut Summariser::new(self.wanted), &page, offset);
         None
     }
 }

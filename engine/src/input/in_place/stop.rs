@@ -5,6 +5,7 @@ use crate::{
     input::archive,
 };
 
+/// Why building an outline ends early. After a doubt, the caller unpacks the snapshot instead.
 pub(super) enum Stop {
     /// The snapshot is damaged, or etcd would not have written it.
     Doubt,
@@ -13,14 +14,15 @@ pub(super) enum Stop {
 }
 
 impl Stop {
-    pub fn unless(holds: bool) -> Result<(), Self> {
-        holds.then_some(()).ok_or(Self::Doubt)
+    /// Stops with a doubt unless `condition` is true.
+    pub fn unless(condition: bool) -> Result<(), Self> {
+        condition.then_some(()).ok_or(Self::Doubt)
     }
 
     /// Turns a doubt into `None`.
     pub fn optional<T>(result: Result<T, Self>) -> Result<Option<T>, archive::Error> {
         match result {
-            Ok(found) => Ok(Some(found)),
+            Ok(value) => Ok(Some(value)),
             Err(Self::Doubt) => Ok(None),
             Err(Self::Failed(error)) => Err(error),
         }

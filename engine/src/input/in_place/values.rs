@@ -14,15 +14,17 @@ use crate::{
     },
 };
 
-/// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the file.
+/// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the
+/// file.
 const BATCH_BYTES: usize = 96 << 20;
-/// The same if a batch costs no more than its values.
+/// The size of a batch if reading it costs no more than its values.
 const SMALL_BATCH_BYTES: usize = 64 << 10;
 /// About how many bytes a caller needs for a record besides its value.
 const RECORD_BYTES: usize = 400;
 
-/// Turns the field `value` of records into their values. Records that are not from an outline already have theirs, and
-/// may be mixed with the others.
+/// Turns the field `value` of records into their values. In an outline, that field is a *locator*:
+/// the place of the value in the snapshot. Other records already have their values, and may be
+/// mixed with these.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ValueReader<'o> {
     /// The compressed snapshot, and the database of its outline.
@@ -32,7 +34,7 @@ pub(crate) struct ValueReader<'o> {
 }
 
 impl<'o> ValueReader<'o> {
-    /// The values of the records in `database`, which may be that of an `outline`.
+    /// Creates a reader for the records in `database`, which may be that of an `outline`.
     pub fn new(outline: Option<&'o StillCompressedDb>, database: &'o [u8]) -> Self {
         Self { outlined: outline.map(|outline| (outline, database)), unpacked: None }
     }
@@ -58,7 +60,8 @@ impl<'o> ValueReader<'o> {
         if self.are_compressed() { BATCH_BYTES } else { SMALL_BATCH_BYTES }
     }
 
-    /// What `field` holds. This goes by the address, so no value that a client writes can pass for a locator.
+    /// Decodes `field` as a locator if it lies in the outline, and otherwise takes it as the value.
+    /// Only its address decides, so no value that a client writes can pass for a locator.
     fn value<'f>(self, field: &'f [u8]) -> Value<'f>
     where
         'o: 'f,
@@ -69,6 +72,7 @@ impl<'o> ValueReader<'o> {
             }
             _ => Value::Bytes(field),
         };
+
         let (Value::Located(locator), Some(unpacked)) = (&value, self.unpacked) else {
             return value;
         };
@@ -81,8 +85,8 @@ impl<'o> ValueReader<'o> {
         self.value(field).len_bytes()
     }
 
-    /// Divides `items` into batches for [`ValueReader::map`]. The caller keeps about `kept_bytes` of each item's value.
-    /// No item is taken before its batch is requested.
+    /// Divides `items` into batches for [`ValueReader::map`]. The caller keeps about `kept_bytes`
+    /// of each item's value. No item is taken before its batch is requested.
     pub fn batches<I, E>(
         self,
         items: impl Iterator<Item = Result<I, E>>,
@@ -95,7 +99,8 @@ impl<'o> ValueReader<'o> {
         })
     }
 
-    /// Calls `each` with every item and the value for its `field`. The results have the order of `items`.
+    /// Calls `each` with every item and the value for its `field`. The results have the order of
+    /// `items`.
     ///
     /// # Errors
     /// If the compressed snapshot can no longer be read, or the work was interrupted.
@@ -114,16 +119,20 @@ impl<'o> ValueReader<'o> {
             }
             return Ok(results);
         };
-        // Values that are in memory go with the first chunk.
+
+        // A value that is already in memory gets an empty range, and is handled with the first
+        // chunk.
         let places = items.iter().map(|item| match self.value(field(item)) {
             Value::Located(locator) => locator.place,
             Value::Bytes(_) => 0..0,
         });
-        visit(snapshot, &Vec::from_iter(places), |at, window| {
+        visit_places(snapshot, &Vec::from_iter(places), |index, window| {
             progress.go_on().map_err(io::Error::other)?;
-            let item = &items[at];
+            let item = &items[index];
             Ok(match self.value(field(item)) {
-                Value::Located(it) => window.get(&it.place)?.map(|value| each(item, &value)),
+                Value::Located(locator) => {
+                    window.get(&locator.place)?.map(|value| each(item, &value))
+                }
                 Value::Bytes(value) => Some(each(item, value)),
             })
         })
@@ -164,7 +173,7 @@ impl<'o> ValueReader<'o> {
     pub fn record_with_value(self, record: &[u8]) -> Result<Vec<u8>, Error> {
         let Some((snapshot, _)) = self.outlined else { return Ok(record.to_vec()) };
         abridged::expand(record, |place| {
-            let values = visit(snapshot, std::slice::from_ref(place), |_, window| {
+            let values = visit_places(snapshot, std::slice::from_ref(place), |_, window| {
                 Ok(window.get(place)?.map(|value| value.to_vec()))
             });
             Ok(values?.concat())
@@ -199,7 +208,7 @@ pub(crate) fn take_batch<I, E>(
 }
 
 /// Calls `each` with the number of each of these `places`, and the chunk in which it begins.
-fn visit<T: Send>(
+fn visit_places<T: Send>(
     snapshot: &StillCompressedDb,
     places: &[Range<u64>],
     each: impl Fn(usize, &Window<'_>) -> io::Result<Option<T>> + Sync,
@@ -208,11 +217,11 @@ fn visit<T: Send>(
     let needs_chunks = places.iter().any(|place| !place.is_empty());
     let spool = needs_chunks.then(|| value_spool.for_read(container, temp_file_policy, places));
     let offsets = places.iter().map(|place| place.start);
-    visited(container.visit(offsets, spool.flatten().as_deref(), each))
+    to_value_result(container.visit(offsets, spool.flatten().as_deref(), each))
 }
 
-/// Explains why a visit of the chunks has failed.
-fn visited<T>(results: io::Result<Option<T>>) -> Result<T, Error> {
+/// Converts the result of a visit of the chunks. `None` means that a chunk is damaged.
+fn to_value_result<T>(results: io::Result<Option<T>>) -> Result<T, Error> {
     match results.map_err(archive::Error::from) {
         Ok(Some(results)) => Ok(results),
         Ok(None) => Err(Error::Value { reason: "a chunk no longer matches its checksum".into() }),

@@ -3,7 +3,8 @@
 /// Appends what a job will need to know about the value of a key.
 pub(crate) type ValueAnnotator = fn(key: &[u8], value: &[u8], out: &mut Vec<u8>);
 
-/// The note if a job wants no other: `k8s:enc:PROVIDER:VERSION:KEY:` of a value that an API server has encrypted.
+/// The default [`ValueAnnotator`]. It notes the prefix `k8s:enc:PROVIDER:VERSION:KEY:` of a value
+/// that an API server has encrypted.
 pub(super) fn note_encryption(_key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     if value.starts_with(b"k8s:enc:") {
         let end = memchr::memchr_iter(b':', value).nth(4);
@@ -11,14 +12,15 @@ pub(super) fn note_encryption(_key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The default is only the keys and revisions, and the lengths of the values.
+/// What a job needs from the pass. The default is only the keys and revisions, and the lengths of
+/// the values.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StreamingScanNeeds {
     /// Whether the job reads values later. An object in a store is then downloaded first.
     pub reads_values: bool,
     /// Whether each locator has the checksums of its value.
     pub needs_value_checksums: bool,
-    /// What such a locator has besides.
+    /// Writes a note about each value into its locator.
     pub value_annotator: Option<ValueAnnotator>,
     pub integrity_level: IntegrityLevel,
 }
@@ -48,14 +50,14 @@ impl StreamingScanNeeds {
 
     /// Whether an outline for this job also serves the `other`.
     pub fn covers(self, other: Self) -> bool {
-        let parts = |it: Self| {
+        let comparable = |needs: Self| {
             (
-                it.reads_values,
-                it.needs_value_checksums,
-                it.value_annotator.is_some(),
-                it.integrity_level,
+                needs.reads_values,
+                needs.needs_value_checksums,
+                needs.value_annotator.is_some(),
+                needs.integrity_level,
             )
         };
-        parts(self) == parts(self.combined_with(other))
+        comparable(self) == comparable(self.combined_with(other))
     }
 }
