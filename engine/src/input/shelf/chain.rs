@@ -12,7 +12,7 @@ use crate::{base::time::Time, input::archive::Stored};
 /// What a name such as `Incr-00000047-00000088-1795841060.gz` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FullOrDeltaSnapshotName {
-    /// Seconds since 1970.
+    /// When the file was created, in seconds since 1970.
     pub created: i64,
     /// The last revision. A full snapshot may have later ones.
     pub last_revision: i64,
@@ -22,6 +22,7 @@ pub(crate) struct FullOrDeltaSnapshotName {
 }
 
 impl FullOrDeltaSnapshotName {
+    /// Returns `None` unless the file has such a name, with only known extensions.
     pub fn parse(path: &Path) -> Option<Self> {
         const GARDENER_FINAL_SNAPSHOT_MARK: &str = "final";
         const KNOWN_EXTENSIONS: [&str; 9] =
@@ -46,8 +47,8 @@ impl FullOrDeltaSnapshotName {
         })
     }
 
-    /// The file whose chunks lie in the folder `dir`. The uploads to Google Cloud Storage and Swift
-    /// leave such folders.
+    /// Parses the name of the file whose chunks lie in the folder `dir`. The uploads to Google
+    /// Cloud Storage and Swift leave such folders.
     pub fn parse_chunk_dir(dir: &Path) -> Option<Self> {
         let name = dir.file_name()?.to_str()?;
         Self::parse(name.strip_suffix(".chunk").unwrap_or(name).as_ref())
@@ -58,7 +59,7 @@ impl FullOrDeltaSnapshotName {
 #[derive(Clone, Debug)]
 pub(crate) struct DeltaChain {
     pub full_snapshot: Stored,
-    /// The oldest first.
+    /// Its deltas, the oldest first.
     pub deltas: Vec<Stored>,
     /// The store had the state of the full snapshot by this time. A copy of the bucket does not
     /// change it.
@@ -79,6 +80,8 @@ impl DeltaChain {
     }
 }
 
+/// The last revision in the name of `file`, or 0 if it is named like neither a full snapshot nor a
+/// delta.
 pub(crate) fn last_revision_by_name(file: &Stored) -> i64 {
     FullOrDeltaSnapshotName::parse(&file.path).map_or(0, |name| name.last_revision)
 }
@@ -88,6 +91,7 @@ struct ChainFile<'f> {
     stored: &'f Stored,
 }
 
+/// The result of [`group_into_chains`].
 pub(crate) struct GroupedChainFiles {
     pub chains: Vec<DeltaChain>,
     pub orphaned_deltas: Vec<Stored>,
@@ -103,22 +107,22 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
     let mut orphaned_deltas = Vec::new();
 
     for (timeline, mut timeline_files) in split_into_timelines(files).into_iter().enumerate() {
+        // A full snapshot sorts after the deltas that it includes.
         timeline_files.stable_sort_by_key(|file| {
-            let follows_deltas_that_it_includes = file.name.is_full;
-            (file.name.last_revision, follows_deltas_that_it_includes, file.name.created)
+            (file.name.last_revision, file.name.is_full, file.name.created)
         });
 
+        // A revision was reached no later than the creation of any full snapshot that includes it.
         let mut chains_newest_first = Vec::new();
         let mut later_deltas = Vec::new();
-        let mut revision_reached_no_later_than = i64::MAX;
+        let mut reached_by = i64::MAX;
         for file in timeline_files.into_iter().rev() {
             if file.name.is_full {
-                revision_reached_no_later_than =
-                    revision_reached_no_later_than.min(file.name.created);
+                reached_by = reached_by.min(file.name.created);
                 chains_newest_first.push(DeltaChain {
                     full_snapshot: file.stored.clone(),
                     deltas: later_deltas.drain(..).rev().collect(),
-                    time: Time::from_seconds(revision_reached_no_later_than),
+                    time: Time::from_seconds(reached_by),
                     timeline,
                 });
             } else {
@@ -127,8 +131,8 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
         }
 
         all_chains.extend(chains_newest_first.into_iter().rev());
-        let deltas_before_first_full_snapshot = later_deltas.into_iter().rev();
-        orphaned_deltas.extend(deltas_before_first_full_snapshot);
+        // The deltas that are left come before the first full snapshot.
+        orphaned_deltas.extend(later_deltas.into_iter().rev());
     }
 
     all_chains.stable_sort_by_key(|chain| *chain.revisions().end());
@@ -150,19 +154,17 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
 
     let mut timelines = Vec::new();
     let mut current_timeline = Vec::new();
-    let mut revisions_at_file_boundaries = BTreeSet::new();
+    let mut boundary_revisions = BTreeSet::new();
     for file in oldest_first {
-        if file.name.is_full
-            && starts_new_timeline(file.name, &revisions_at_file_boundaries, &deltas)
-        {
+        if file.name.is_full && starts_new_timeline(file.name, &boundary_revisions, &deltas) {
             timelines.push(std::mem::take(&mut current_timeline));
-            revisions_at_file_boundaries.clear();
+            boundary_revisions.clear();
         }
 
-        revisions_at_file_boundaries.insert(file.name.last_revision);
+        boundary_revisions.insert(file.name.last_revision);
         if !file.name.is_full {
             let revision_before_delta = file.name.first_revision - 1;
-            revisions_at_file_boundaries.insert(revision_before_delta);
+            boundary_revisions.insert(revision_before_delta);
         }
         current_timeline.push(file);
     }
@@ -171,14 +173,15 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
     timelines
 }
 
-/// `revisions_at_file_boundaries` are those at which a file of the current timeline ends, or after
-/// which a delta begins.
+/// Whether `full_snapshot` shows a restored or emptied cluster, and is not just an old state that
+/// the compactor has stored. `boundary_revisions` are those at which a file of the current timeline
+/// ends, or after which a delta begins.
 fn starts_new_timeline(
     full_snapshot: FullOrDeltaSnapshotName,
-    revisions_at_file_boundaries: &BTreeSet<i64>,
+    boundary_revisions: &BTreeSet<i64>,
     deltas_oldest_first: &[FullOrDeltaSnapshotName],
 ) -> bool {
-    let Some(&highest_revision) = revisions_at_file_boundaries.last() else { return false };
+    let Some(&highest_revision) = boundary_revisions.last() else { return false };
     let has_revision_gone_back = full_snapshot.last_revision < highest_revision;
     if !has_revision_gone_back {
         return false;
@@ -192,9 +195,8 @@ fn starts_new_timeline(
         Some(next_delta) => repeats_revisions(next_delta),
         // The compactor's snapshot ends where a delta does.
         None => {
-            let may_be_merged_from_old_deltas =
-                revisions_at_file_boundaries.contains(&full_snapshot.last_revision);
-            !may_be_merged_from_old_deltas
+            let may_be_from_compactor = boundary_revisions.contains(&full_snapshot.last_revision);
+            !may_be_from_compactor
         }
     }
 }

@@ -15,7 +15,8 @@ pub(crate) enum DateOrder {
 impl DateOrder {
     pub const ALL: [Self; 3] = [Self::YearMonthDay, Self::DayMonthYear, Self::MonthDayYear];
 
-    /// The beginning of the day that the first of these `numbers` name, in this order.
+    /// Reads the first of these `numbers` as a date in this order, and returns the start of that
+    /// day.
     fn parse_leading_date(self, numbers: &[&str]) -> Option<Time> {
         const TIMESTAMP_LENS: [usize; 3] =
             ["YYYYMMDD".len(), "YYYYMMDDhhmm".len(), "YYYYMMDDhhmmss".len()];

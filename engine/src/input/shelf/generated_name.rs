@@ -29,12 +29,12 @@ impl Suspect {
         in_name.or_else(|| marks(path).into_iter().next())
     }
 
-    /// Whether the data may be wrong, and not only out of date.
+    /// Returns whether the data may be wrong, and not only out of date.
     pub fn is_damage(self) -> bool {
         self != Self::NoLeader
     }
 
-    /// A phrase about the backup.
+    /// Returns a phrase that describes the backup in a message.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NoLeader => "from a member without a leader",
@@ -73,7 +73,8 @@ impl GeneratedName {
     /// How much later than its backup a name may be dated, because the earlier names were taken.
     pub const MAX_REDATING: Duration = Duration::from_secs(120);
 
-    /// Whether a backup from `taken_at` can have got this name because its own was taken.
+    /// Whether this name may belong to a backup from `taken_at` that was *redated*: it got a later
+    /// time because its own name was in use.
     pub fn is_redated_from(&self, taken_at: Time) -> bool {
         taken_at < self.time && self.time <= taken_at.plus(Self::MAX_REDATING)
     }
@@ -83,7 +84,7 @@ impl GeneratedName {
         Self::of(path).filter(|name| name.is_redated_from(taken_at)).map_or(taken_at, |it| it.time)
     }
 
-    /// Returns `None` unless the file has exactly such a name.
+    /// Parses the name of `path`. Returns `None` unless it is exactly such a name.
     pub fn of(path: &Path) -> Option<Self> {
         let file_name = path.file_name()?.to_str()?;
         let (timestamp, rest) = file_name.strip_prefix("etcd-")?.split_once('-')?;

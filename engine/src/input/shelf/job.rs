@@ -1,4 +1,5 @@
-//! Which job wrote a backup, and which shard verifies that job. Both follow from the path alone.
+//! Determines which job wrote a backup, and which shard verifies that job. Both follow from the
+//! path alone. A *job* is a recurring task that writes backups, such as a cron job.
 
 use std::{
     hash::Hasher as _,
@@ -14,12 +15,13 @@ use super::{
 };
 use crate::input::archive::has_packed_extension;
 
-const PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS: &str = "Full-#";
+/// The pattern that all full and delta snapshots of etcd-backup-restore share.
+const DELTA_CHAIN_PATTERN: &str = "Full-#";
 const MAX_WEEKS_IN_YEAR: u8 = 53;
 const MAX_DAYS_IN_MONTH: u8 = 31;
 
-/// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
-/// unless it is a part of a date.
+/// Returns a path that is the same for all backups of one job, with `#` in place of the parts that
+/// vary. A number in a folder tells clusters apart and stays, unless it is a part of a date.
 pub(crate) fn backup_job_pattern(path: &Path) -> PathBuf {
     if let Some(original) = path_before_backup_was_renamed_aside(path) {
         return backup_job_pattern(&original);
@@ -28,13 +30,14 @@ pub(crate) fn backup_job_pattern(path: &Path) -> PathBuf {
     let file_pattern = if GeneratedName::of(path).is_some() {
         GeneratedName::PATTERN.to_owned()
     } else if FullOrDeltaSnapshotName::parse(path).is_some() {
-        PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS.to_owned()
+        DELTA_CHAIN_PATTERN.to_owned()
     } else {
-        mask_date_but_keep_cluster_label(&path.file_name().unwrap_or_default().to_string_lossy())
+        mask_date(&path.file_name().unwrap_or_default().to_string_lossy())
     };
     mask_dates_in_parent_dirs(path).join(file_pattern)
 }
 
+/// The folder of `path` with its dates masked. A date may span several folders, as in `2026/11/28`.
 fn mask_dates_in_parent_dirs(path: &Path) -> PathBuf {
     let dir_names =
         Vec::from_iter(path.parent().into_iter().flatten().map(|name| name.to_string_lossy()));
@@ -45,24 +48,21 @@ fn mask_dates_in_parent_dirs(path: &Path) -> PathBuf {
         let subdir_name = dir_names.get(depth + 1).map_or("", |name| name);
         let continues_date_of_parent = is_part_of_date && has_numeric_value(dir_name);
         is_part_of_date = continues_date_of_parent || is_dated_directory(dir_name, subdir_name);
-        dir_pattern.push(if is_part_of_date {
-            mask_date_but_keep_cluster_label(dir_name)
-        } else {
-            dir_name.to_string()
-        });
+        dir_pattern.push(if is_part_of_date { mask_date(dir_name) } else { dir_name.to_string() });
     }
     dir_pattern
 }
 
-/// As in `11`, `04:30` and `day=29`.
+/// Whether a folder is named by a number, as in `11`, `04:30` and `day=29`.
 fn has_numeric_value(dir_name: &str) -> bool {
     let value = dir_name.rsplit_once('=').map_or(dir_name, |(_key, value)| value);
     value.bytes().all(|byte| byte.is_ascii_digit() || b"-_:".contains(&byte))
 }
 
-/// What a job's names have in common. Unlike [`mask_varying_parts`], it keeps every number that may
-/// tell two clusters apart: one job too many raises an alarm, but one too few hides a dead cluster.
-fn mask_date_but_keep_cluster_label(name: &str) -> String {
+/// Masks the date in `name`, to get what a job's names have in common. Unlike
+/// [`mask_varying_parts`], it keeps every number that may tell two clusters apart: one job too many
+/// raises an alarm, but one too few hides a dead cluster.
+fn mask_date(name: &str) -> String {
     let name = strip_compression_and_rotation(name);
     let words = Vec::from_iter(name.split_inclusive(is_separator));
     let Some(date_start) = (0..words.len()).find(|start| words_start_with_date(&words[*start..]))
@@ -81,19 +81,16 @@ fn mask_date_but_keep_cluster_label(name: &str) -> String {
         from_date.iter().skip(1).take_while(|word| !is_word_outside_date(word)).count();
     let date_len = 1 + date_words_after_first;
     let (date, after_date) = from_date.split_at(date_len);
-    match after_date.iter().rposition(|word| may_be_cluster_number_or_ip_octet(word)) {
+    match after_date.iter().rposition(|word| may_identify_cluster(word)) {
         Some(last_identifying_number) => {
             let (cluster_label, suffix) = after_date.split_at(last_identifying_number + 1);
-            pattern
-                + &join_and_mask_varying_parts(date)
-                + &cluster_label.concat()
-                + &join_and_mask_varying_parts(suffix)
+            pattern + &mask_words(date) + &cluster_label.concat() + &mask_words(suffix)
         }
-        None => pattern + &join_and_mask_varying_parts(from_date),
+        None => pattern + &mask_words(from_date),
     }
 }
 
-/// Scripts compress and rotate older backups.
+/// Removes suffixes such as `.gz` and `.1`, which scripts add to older backups.
 fn strip_compression_and_rotation(mut name: &str) -> &str {
     while let Some((stem, _extension)) = name.rsplit_once('.')
         && (has_packed_extension(name.as_ref()) || has_rotation_suffix(name))
@@ -124,6 +121,8 @@ fn words_start_with_date(words: &[&str]) -> bool {
     numbers_start_with_date(&numbers_in(&possible_date))
 }
 
+/// Whether `word` ends a date: it begins with a letter, and is neither a month, a weekday nor the
+/// prefix of a time or revision.
 fn is_word_outside_date(word: &str) -> bool {
     const TIME_AND_REVISION_PREFIXES: [&str; 2] = ["at", "rev"];
     let word = without_separator(word);
@@ -132,18 +131,21 @@ fn is_word_outside_date(word: &str) -> bool {
         && !TIME_AND_REVISION_PREFIXES.contains(&word)
 }
 
-fn may_be_cluster_number_or_ip_octet(word: &str) -> bool {
+/// Whether `word` is a short number, such as that of a cluster or an octet of an IP address.
+fn may_identify_cluster(word: &str) -> bool {
     let word = without_separator(word);
     word.len() <= 3 && word.parse::<u16>().is_ok()
 }
 
-fn join_and_mask_varying_parts(words: &[&str]) -> String {
-    // The number of a week is no part of a word.
-    let with_iso_week_joined_to_year = words.concat().replace("-W", "W");
-    mask_varying_parts(with_iso_week_joined_to_year.as_ref())
+/// Joins `words`, and masks the parts that vary.
+fn mask_words(words: &[&str]) -> String {
+    // `2026-W48` becomes `2026W48`, so that the week is masked and not kept as part of a word.
+    let joined = words.concat().replace("-W", "W");
+    mask_varying_parts(joined.as_ref())
 }
 
-/// As in `daily.0` and `night.db.1`, but not in an address.
+/// Whether `name` ends in a rotation counter, as `daily.0` and `night.db.1` do. An IP address does
+/// not count.
 fn has_rotation_suffix(name: &str) -> bool {
     let Some((stem, suffix)) = name.rsplit_once('.') else { return false };
     let follows_word = stem.ends_with(char::is_alphabetic);
@@ -155,6 +157,8 @@ fn numbers_in(text: &str) -> Vec<&str> {
     text.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).collect()
 }
 
+/// Whether `numbers` begin with a year and a month or week, with a day and a month in either order
+/// and a year, or with a timestamp.
 fn numbers_start_with_date(numbers: &[&str]) -> bool {
     let is_year = |number: &str| number.len() == 4 && number.starts_with("20");
     let is_month_or_week = |number| is_two_digits_up_to(number, MAX_WEEKS_IN_YEAR);
@@ -174,34 +178,33 @@ fn is_two_digits_up_to(digits: &str, max: u8) -> bool {
     digits.len() == 2 && digits.parse().is_ok_and(|number: u8| (1..=max).contains(&number))
 }
 
-/// In seconds or milliseconds.
+/// Whether `digits` look like a Unix time in seconds or milliseconds.
 fn is_unix_time(digits: &str) -> bool {
     let is_seconds_or_millis = matches!(digits.len(), 10 | 13);
     let is_between_2001_and_2033 = digits.starts_with('1');
     is_seconds_or_millis && is_between_2001_and_2033
 }
 
-/// As in `20261228`, perhaps followed by the hour, the minute and the second.
+/// Whether `digits` are a date such as `20261228`, perhaps followed by the hour, the minute and the
+/// second.
 fn is_compact_date(digits: &str) -> bool {
-    let fits_date_with_optional_time = matches!(digits.len(), 8 | 10 | 12 | 14);
-    fits_date_with_optional_time
+    let has_timestamp_len = matches!(digits.len(), 8 | 10 | 12 | 14);
+    has_timestamp_len
         && digits.starts_with("20")
         && digits.get(4..6).is_some_and(|month| is_two_digits_up_to(month, 12))
         && digits.get(6..8).is_some_and(|day| is_two_digits_up_to(day, MAX_DAYS_IN_MONTH))
 }
 
-/// Whether the name changes with the day.
+/// Whether the `name` of a folder changes with time. A year alone only counts if `subdir_name` is
+/// its month.
 fn is_dated_directory(name: &str, subdir_name: &str) -> bool {
     let year_and_month =
         [name.trim_start_matches("year="), subdir_name.trim_start_matches("month=")];
     let numbers = numbers_in(name);
-    let is_year_with_month_in_subdir = numbers_start_with_date(&year_and_month);
+    let is_year_above_month = numbers_start_with_date(&year_and_month);
     let contains_date = (0..numbers.len()).any(|start| numbers_start_with_date(&numbers[start..]));
 
-    is_month_or_weekday(name)
-        || has_rotation_suffix(name)
-        || is_year_with_month_in_subdir
-        || contains_date
+    is_month_or_weekday(name) || has_rotation_suffix(name) || is_year_above_month || contains_date
 }
 
 /// One of several equal shares of the jobs on a shelf, written as `I/N`. A job keeps its shard when
@@ -213,6 +216,7 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Whether the job with this pattern belongs to this shard.
     pub(crate) fn contains(self, backup_job_pattern: &Path) -> bool {
         // Shards may run different releases, so this hash must never change.
         let mut hasher = SipHasher13::new();

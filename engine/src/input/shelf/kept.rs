@@ -21,7 +21,7 @@ pub(crate) fn path_for_displaced_backup(
     backup.with_file_name(format!("{stem}{KEPT_INFIX}{revision}{counter}{extension}"))
 }
 
-/// The earlier path of a kept backup, or `None` for any other file.
+/// Reverses [`path_for_displaced_backup`]. Returns `None` for a file without such a name.
 pub(crate) fn path_before_backup_was_renamed_aside(kept: &Path) -> Option<PathBuf> {
     let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(KEPT_INFIX)?;
     let (revision_and_counter, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));

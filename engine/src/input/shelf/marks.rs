@@ -1,4 +1,5 @@
-//! The marks of a backup whose name the user chose, and which therefore cannot have them in its name.
+//! Stores the marks of a backup, such as `no-leader`, if the user chose its name, so that they
+//! cannot be part of it.
 //!
 //! They are stored in an extended attribute, which stays with the file and not with its name.
 
@@ -21,5 +22,5 @@ pub(crate) fn marks<T: DeserializeOwned>(path: &Path) -> Vec<T> {
 /// Marks the file at `path`, if its file system has extended attributes.
 pub(crate) fn set_marks<T: Serialize>(path: &Path, marks: &[T]) {
     let json = serde_json::to_vec(marks).unwrap_or_default();
-    let _unsupported = os::set_attribute(path, ATTRIBUTE, &json);
+    let _ = os::set_attribute(path, ATTRIBUTE, &json);
 }

@@ -14,9 +14,9 @@ use crate::{
 pub(crate) enum NameHint {
     /// Something else, such as a log, a checksum or a hidden file.
     NotBackup,
-    /// Nothing.
+    /// The name says nothing.
     NoHint,
-    /// Nothing, but backups are often named like this.
+    /// The name promises nothing, but backups are often named like this.
     Possible,
     /// A packed file, or a backup of a certain day.
     Likely,
@@ -80,7 +80,7 @@ impl NameHint {
 
         let ends_in_db_or_snapshot = has_backup_extension(&name);
         let is_hidden = name.starts_with('.');
-        let may_contain_date_or_counter = name.contains(|c: char| c.is_ascii_digit());
+        let has_digit = name.contains(|c: char| c.is_ascii_digit());
         if ends_in_db_or_snapshot {
             Self::Backup
         } else if has_non_backup_extension || is_hidden {
@@ -89,10 +89,7 @@ impl NameHint {
             && !is_named_like_credentials(path)
         {
             Self::Likely
-        } else if has_packed_extension(path)
-            || has_backup_word(&name)
-            || may_contain_date_or_counter
-        {
+        } else if has_packed_extension(path) || has_backup_word(&name) || has_digit {
             Self::Possible
         } else {
             Self::NoHint

@@ -8,7 +8,7 @@ use super::dates::is_month_or_weekday;
 
 /// A CronJob numbers its Jobs with eight digits, and the random suffix of the pod follows that
 /// number.
-const KUBERNETES_CRON_JOB_TIMESTAMP_LEN: usize = 8;
+const CRON_JOB_NUMBER_LEN: usize = 8;
 
 /// Replaces the parts of `path` that change from one backup of a job to the next by `#`, so that
 /// all its files get the same text: `etcd-2026-11-28.db` becomes `etcd-#-#-#.db`.
@@ -37,7 +37,7 @@ pub(crate) fn mask_varying_parts(path: &Path) -> String {
         position += 1;
 
         let may_precede_random_pod_suffix =
-            varies_between_backups && token.len() == KUBERNETES_CRON_JOB_TIMESTAMP_LEN;
+            varies_between_backups && token.len() == CRON_JOB_NUMBER_LEN;
         if may_precede_random_pod_suffix {
             position += count_pod_suffix_tokens(&tokens[position..]);
         }
@@ -54,6 +54,8 @@ fn is_number(token: &str) -> bool {
     token.starts_with(|c: char| c.is_ascii_digit())
 }
 
+/// Whether `number` is a short one that is attached to a word, as in `node2`, and so identifies the
+/// source.
 fn is_number_part_of_word(number: &str, previous_token: &str, pattern_so_far: &str) -> bool {
     let follows_unmasked_letters =
         previous_token.starts_with(char::is_alphabetic) && !pattern_so_far.ends_with('#');
@@ -65,8 +67,8 @@ fn is_number_part_of_word(number: &str, previous_token: &str, pattern_so_far: &s
     number.len() <= 2 && follows_unmasked_letters && !follows_time_unit
 }
 
-/// A date has six or more digits, as in `20261128` or a Unix time, or a year, a month and a day
-/// with separators.
+/// Whether `tokens` begin with a date. That has six or more digits, as in `20261128` or a Unix
+/// time, or a year, a month and a day with separators.
 fn starts_with_date(tokens: &[&str]) -> bool {
     const MIN_TIMESTAMP_LEN: usize = "YYMMDD".len();
     match tokens {
@@ -78,8 +80,8 @@ fn starts_with_date(tokens: &[&str]) -> bool {
     }
 }
 
-/// Kubernetes names the pod of a Job after that Job, with a dash and five random characters.
-/// Returns 0 unless `tokens` begin with such a suffix.
+/// Counts the leading `tokens` that form the suffix of a Job's pod: a dash and five random
+/// characters. Returns 0 if there is no such suffix.
 fn count_pod_suffix_tokens(tokens: &[&str]) -> usize {
     const POD_SUFFIX_LEN: usize = 5;
     const POD_SUFFIX_ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
@@ -91,8 +93,8 @@ fn count_pod_suffix_tokens(tokens: &[&str]) -> usize {
     let suffix = suffix_tokens.concat();
     let is_pod_suffix = suffix.len() == POD_SUFFIX_LEN
         && suffix.bytes().all(|byte| POD_SUFFIX_ALPHABET.contains(&byte));
-    let dash_token_count = 1;
-    if is_pod_suffix { dash_token_count + suffix_tokens.len() } else { 0 }
+    // The dash is a token too.
+    if is_pod_suffix { 1 + suffix_tokens.len() } else { 0 }
 }
 
 #[cfg(test)]

@@ -18,13 +18,14 @@ pub struct Policy {
     pub last: u64,
     /// Keep the newest backup of each hour, for this many hours that have one.
     pub hourly: u64,
-    /// The same for days.
+    /// Keep the newest backup of each day, for this many days that have one.
     pub daily: u64,
-    /// The same for weeks, which begin on Monday.
+    /// Keep the newest backup of each week, for this many weeks that have one. Weeks begin on
+    /// Monday.
     pub weekly: u64,
-    /// The same for months.
+    /// Keep the newest backup of each month, for this many months that have one.
     pub monthly: u64,
-    /// The same for years.
+    /// Keep the newest backup of each year, for this many years that have one.
     pub yearly: u64,
     /// Keep all backups that are less than this much older than the newest one.
     pub within: Age,
@@ -85,7 +86,7 @@ impl FromStr for Age {
 }
 
 impl Policy {
-    /// Whether there is no rule.
+    /// Returns whether there is no rule.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -129,6 +130,8 @@ impl Policy {
     }
 }
 
+/// The positions of up to `max_count` backups that `rule` keeps: the newest of each period, or
+/// simply the newest ones if the rule has no periods.
 fn positions_kept_by_rule(rule: &str, max_count: u64, times_newest_first: &[Time]) -> Vec<usize> {
     let mut kept_positions = Vec::new();
     let mut previous_period = None;
@@ -142,8 +145,8 @@ fn positions_kept_by_rule(rule: &str, max_count: u64, times_newest_first: &[Time
         let keeps_one_per_period = period.is_some();
         let shares_period_with_newer = keeps_one_per_period && period == previous_period;
         // As in restic, a rule that has places left also keeps the oldest backup.
-        let is_oldest_with_quota_left = position + 1 == times_newest_first.len();
-        if !shares_period_with_newer || is_oldest_with_quota_left {
+        let is_oldest = position + 1 == times_newest_first.len();
+        if !shares_period_with_newer || is_oldest {
             kept_positions.push(position);
         }
         previous_period = period;

@@ -1,7 +1,8 @@
 //! Plans which backups of one cluster stay. It reads no file and no clock.
 //!
 //! A later backup is not always a better one, so the plan corrects what [`Policy`] decides by times
-//! alone.
+//! alone. A *drop* is a fall of the cluster's revision, as after a restore. It ends one *timeline*
+//! and begins the next.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -20,21 +21,24 @@ const BACKUP_TIME_RESOLUTION: Duration = Duration::from_secs(1);
 /// What the plan knows of a backup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetentionCandidate {
-    /// By the clock of its writer.
+    /// When it was taken, by the clock of its writer.
     pub time_by_writer_clock: Time,
-    /// The time in its manifest, if that was read. It is earlier if the backup's name was taken.
+    /// The time in its manifest, if that was read. It is earlier if the backup's name was redated.
     pub taken_at: Option<Time>,
-    /// By the clock of the storage. A copy changes it, so it only ever keeps more backups.
+    /// When it arrived, by the clock of the storage. A copy changes this time, so it is only used
+    /// to keep more backups.
     pub stored_at: Time,
     pub revision: Option<i64>,
     pub member: Option<MemberId>,
     /// Why it counts for no rule.
     pub reason_to_exempt_from_policy: Option<&'static str>,
+    /// Whether the node's certificates and configuration were saved with it.
     pub has_node_files: bool,
     pub was_just_saved: bool,
 }
 
 impl RetentionCandidate {
+    /// Why this backup is kept without counting for any rule, if it is.
     fn exemption_from_rules(&self, now: Time) -> Option<&'static str> {
         self.reason_to_exempt_from_policy
             .or((self.time_by_writer_clock > now).then_some(DATED_IN_FUTURE))
@@ -49,6 +53,7 @@ impl RetentionCandidate {
         !may_be_redated && has_cluster_revision_dropped(&peak.as_taken(), &self.as_taken())
     }
 
+    /// This backup with the time in its manifest, if that is earlier.
     fn as_taken(&self) -> Self {
         let listed = self.time_by_writer_clock;
         Self { time_by_writer_clock: self.taken_at.map_or(listed, |it| it.min(listed)), ..*self }
@@ -59,9 +64,10 @@ impl RetentionCandidate {
     }
 }
 
+/// A candidate with its position in the caller's list.
 #[derive(Clone, Copy)]
 struct ListedBackup {
-    /// Among the candidates, of which the newest has the position 0.
+    /// The newest candidate has the position 0.
     position: usize,
     backup: RetentionCandidate,
 }
@@ -79,6 +85,7 @@ struct RevisionDrop<'b> {
 }
 
 impl RevisionDrop<'_> {
+    /// Whether `listed` belongs to a timeline after this drop.
     fn precedes(&self, listed: &ListedBackup) -> bool {
         let is_at_or_after_drop = !self.after.is_newer_by_writer_clock(listed);
         if is_at_or_after_drop {
@@ -92,6 +99,7 @@ impl RevisionDrop<'_> {
     }
 }
 
+/// The drops in one order of the backups.
 struct RevisionHistory<'b> {
     revision_drops: Vec<RevisionDrop<'b>>,
     /// The backup with the highest revision since the last drop.
@@ -106,13 +114,13 @@ struct BackupRank {
 }
 
 impl<'b> RevisionHistory<'b> {
-    fn find_revision_drops(
-        in_write_or_arrival_order: impl Iterator<Item = &'b ListedBackup>,
-    ) -> Self {
+    /// Compares each backup with the highest revision since the last drop. The backups are ordered
+    /// by their writers' clocks or by their arrival.
+    fn find_revision_drops(oldest_first: impl Iterator<Item = &'b ListedBackup>) -> Self {
         let mut revision_drops = Vec::new();
         let mut highest_since_last_drop: Option<&ListedBackup> = None;
 
-        for next in in_write_or_arrival_order.filter(|listed| listed.backup.revision.is_some()) {
+        for next in oldest_first.filter(|listed| listed.backup.revision.is_some()) {
             let Some(peak) = highest_since_last_drop else {
                 highest_since_last_drop = Some(next);
                 continue;
@@ -131,8 +139,9 @@ impl<'b> RevisionHistory<'b> {
         Self { revision_drops, highest_since_last_drop }
     }
 
-    /// Of equally good backups, returns the newest.
-    fn highest_revision_of_latest_timeline(
+    /// The backup with the highest revision in the latest timeline. Of equally good backups, it
+    /// returns the newest.
+    fn best_backup(
         &self,
         newest_first: impl DoubleEndedIterator<Item = &'b ListedBackup>,
     ) -> Option<&'b ListedBackup> {
@@ -147,6 +156,7 @@ impl<'b> RevisionHistory<'b> {
     }
 }
 
+/// Which backups stay, and why.
 #[derive(Debug)]
 pub(crate) struct RetentionPlan {
     /// Why each candidate stays. One without a reason goes.
@@ -156,8 +166,9 @@ pub(crate) struct RetentionPlan {
 }
 
 impl RetentionPlan {
-    /// The candidates are sorted by time and revision, the newest first. All writers must break
-    /// ties alike, or each removes the backup of the other.
+    /// Applies `policy`, and also keeps what a wrong clock or a drop would otherwise cost. The
+    /// candidates are sorted by time and revision, the newest first. All writers must break ties
+    /// alike, or each removes the backup of the other.
     pub fn new(newest_first: &[RetentionCandidate], policy: &Policy, now: Time) -> Self {
         let keep_reasons = newest_first
             .iter()
@@ -172,8 +183,8 @@ impl RetentionPlan {
             .collect();
         let mut eligible = all_backups.clone();
         eligible.retain(|listed| listed.backup.exemption_from_rules(now).is_none());
-        plan.keep_those_selected_by_policy(policy, &eligible, now);
-        plan.keep_those_displaced_by_fast_clocks(policy, &eligible, now);
+        plan.apply_policy(policy, &eligible, now);
+        plan.apply_without_fast_clocks(policy, &eligible, now);
 
         for listed in all_backups.iter().filter(|listed| listed.backup.was_just_saved) {
             plan.keep(listed.position, "new");
@@ -188,17 +199,18 @@ impl RetentionPlan {
         plan.ensure_kept(newest_with_node_files, "newest with certificates and configuration");
 
         // A wrong clock can hide a drop, which the order of arrival still shows.
-        let order_by_writer_clocks = eligible.iter().rev();
-        let order_despite_wrong_writer_clocks = redate_and_sort_by_arrival(&all_backups);
+        let by_writer_clock = eligible.iter().rev();
+        let by_arrival = redate_and_sort_by_arrival(&all_backups);
         plan.keep_around_revision_drops(&[
-            RevisionHistory::find_revision_drops(order_by_writer_clocks),
-            RevisionHistory::find_revision_drops(order_despite_wrong_writer_clocks.iter()),
+            RevisionHistory::find_revision_drops(by_writer_clock),
+            RevisionHistory::find_revision_drops(by_arrival.iter()),
         ]);
         plan
     }
 
-    /// A writer whose clock is ahead must not use up the periods of the others.
-    fn keep_those_displaced_by_fast_clocks(
+    /// Applies `policy` again without the backups of writers whose clocks are ahead, because these
+    /// must not use up the periods of the others.
+    fn apply_without_fast_clocks(
         &mut self,
         policy: &Policy,
         newest_first: &[ListedBackup],
@@ -209,16 +221,13 @@ impl RetentionPlan {
 
         let has_fast_clock = plausibly_dated.len() < newest_first.len();
         if has_fast_clock {
-            self.keep_those_selected_by_policy(policy, &plausibly_dated, now);
+            self.apply_policy(policy, &plausibly_dated, now);
         }
     }
 
-    fn keep_those_selected_by_policy(
-        &mut self,
-        policy: &Policy,
-        newest_first: &[ListedBackup],
-        now: Time,
-    ) {
+    /// Keeps what `policy` selects. A rule that goes by the calendar keeps the best backup of each
+    /// period, which need not be the newest.
+    fn apply_policy(&mut self, policy: &Policy, newest_first: &[ListedBackup], now: Time) {
         let times =
             Vec::from_iter(newest_first.iter().map(|listed| listed.backup.time_by_writer_clock));
         let history = RevisionHistory::find_revision_drops(newest_first.iter().rev());
@@ -235,6 +244,7 @@ impl RetentionPlan {
         }
     }
 
+    /// Keeps the best backup of one period, and also the best one that has node files.
     fn keep_best_of_period<'b>(
         &mut self,
         rule: &'static str,
@@ -245,28 +255,26 @@ impl RetentionPlan {
         // An unknown revision is not a low one.
         let can_rank_by_revision = chosen_by_time.backup.revision.is_some();
         let best = if can_rank_by_revision {
-            history
-                .highest_revision_of_latest_timeline(same_period.iter().copied())
-                .unwrap_or(chosen_by_time)
+            history.best_backup(same_period.iter().copied()).unwrap_or(chosen_by_time)
         } else {
             chosen_by_time
         };
         self.keep(best.position, rule);
 
-        let with_certs_and_config =
+        let with_node_files =
             same_period.iter().copied().filter(|listed| listed.backup.has_node_files);
-        if let Some(best_with_certs_and_config) =
-            history.highest_revision_of_latest_timeline(with_certs_and_config)
-        {
-            self.keep(best_with_certs_and_config.position, rule);
+        if let Some(best_with_node_files) = history.best_backup(with_node_files) {
+            self.keep(best_with_node_files.position, rule);
         }
     }
 
-    fn keep_around_revision_drops(&mut self, history_by_each_clock: &[RevisionHistory<'_>]) {
+    /// Keeps the backups on both sides of each drop in any of the `histories`, and records the
+    /// drops.
+    fn keep_around_revision_drops(&mut self, histories: &[RevisionHistory<'_>]) {
         let mut drop_positions = Vec::new();
-        for history in history_by_each_clock {
-            let needed_to_detect_next_drop = history.highest_since_last_drop;
-            self.ensure_kept(needed_to_detect_next_drop, "highest revision");
+        for history in histories {
+            // This backup is needed to detect the next drop.
+            self.ensure_kept(history.highest_since_last_drop, "highest revision");
             for RevisionDrop { before, after } in &history.revision_drops {
                 drop_positions.push((before.position, after.position));
             }
@@ -290,6 +298,7 @@ impl RetentionPlan {
         }
     }
 
+    /// Keeps `listed` for this `reason`, unless it already has another.
     fn ensure_kept(&mut self, listed: Option<&ListedBackup>, reason: &'static str) {
         let Some(listed) = listed else { return };
         let would_be_removed = self.keep_reasons.get(listed.position).is_some_and(Vec::is_empty);
@@ -299,7 +308,8 @@ impl RetentionPlan {
     }
 }
 
-/// Returns `None` unless `rule` goes by the calendar.
+/// The backups in the period of `newest_of_period`, from that one on. Returns `None` unless `rule`
+/// goes by the calendar.
 fn backups_in_same_period<'b>(
     rule: &str,
     newest_of_period: &ListedBackup,
@@ -316,14 +326,15 @@ fn backups_in_same_period<'b>(
     Some(same_period.collect())
 }
 
+/// Sorts the backups by their arrival, the oldest first, and dates none later than it arrived.
+/// Those that the caller has exempted from the policy are left out.
 fn redate_and_sort_by_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
     backups.retain(|listed| listed.backup.reason_to_exempt_from_policy.is_none());
     backups.stable_sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {
-        let latest_possible_time = backup.stored_at;
-        backup.time_by_writer_clock = backup.time_by_writer_clock.min(latest_possible_time);
+        backup.time_by_writer_clock = backup.time_by_writer_clock.min(backup.stored_at);
     }
     backups
 }
@@ -340,11 +351,12 @@ pub(crate) fn has_cluster_revision_dropped(
     let is_same_member = peak.member.is_some() && peak.member == next.member;
     let max_time_out_of_order =
         if is_same_member { BACKUP_TIME_RESOLUTION } else { CONCURRENT_BACKUP_WINDOW };
-    let is_too_late_for_member_lag =
+    let is_too_late =
         next.time_by_writer_clock > peak.time_by_writer_clock.plus(max_time_out_of_order);
 
-    let lowest_revision_of_lagging_member = peak.revision.map(|revision| revision / 2);
-    let is_too_low_for_member_lag = next.revision < lowest_revision_of_lagging_member;
+    // A lagging member is assumed to have at least half of the revision.
+    let min_lagging_revision = peak.revision.map(|revision| revision / 2);
+    let is_too_low = next.revision < min_lagging_revision;
     let may_be_old_backup = next.time_by_writer_clock < peak.time_by_writer_clock;
-    is_too_late_for_member_lag || (is_too_low_for_member_lag && !may_be_old_backup)
+    is_too_late || (is_too_low && !may_be_old_backup)
 }

@@ -9,15 +9,15 @@ use crate::{
     input::archive::Stored,
 };
 
-/// The content of a state file.
+/// The content of a state file, which has a [`Note`] for each backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct State {
-    /// By absolute path or URL.
+    /// The notes by absolute path or URL.
     backups: BTreeMap<String, Note>,
 }
 
-/// What is known of one backup.
+/// How far one backup has been verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Note {
@@ -56,15 +56,15 @@ impl State {
     pub fn note(&mut self, file: &Stored) -> &mut Note {
         let path = file.path.canonicalize().unwrap_or_else(|_| file.path.clone());
         // Object stores list times with fractions, and report them without.
-        let modified_in_whole_seconds = file.modified.whole();
-        let fingerprint = format!("{} bytes, {modified_in_whole_seconds}", file.bytes);
+        let modified = file.modified.whole();
+        let fingerprint = format!("{} bytes, {modified}", file.bytes);
 
-        let verify_progress = self.backups.entry(path.display().to_string()).or_default();
-        let is_new_or_replaced = verify_progress.fingerprint != fingerprint;
+        let note = self.backups.entry(path.display().to_string()).or_default();
+        let is_new_or_replaced = note.fingerprint != fingerprint;
         if is_new_or_replaced {
-            *verify_progress = Note { fingerprint, ..Note::default() };
+            *note = Note { fingerprint, ..Note::default() };
         }
-        verify_progress
+        note
     }
 
     /// Drops the notes about paths for which `is_gone` returns true.
