@@ -115,7 +115,7 @@ impl<'s> Start<'s> {
 /// is enough. It is 1.5 times the db in whole GiB, and at least [`RECOMMENDED_QUOTA`].
 fn quota(db_bytes: u64) -> Option<u64> {
     const GIB: u64 = 1 << 30;
-    (db_bytes >= DEFAULT_QUOTA).then(|| {
+    (!fits_quota(db_bytes, DEFAULT_QUOTA)).then(|| {
         let roomy = db_bytes.saturating_add(db_bytes / 2).div_ceil(GIB).saturating_mul(GIB);
         roomy.max(RECOMMENDED_QUOTA)
     })
@@ -128,7 +128,8 @@ mod tests {
     #[test]
     fn a_database_above_the_default_quota_gets_a_larger_one() {
         const GIB: u64 = 1 << 30;
-        assert_eq!(quota(2 * GIB - 1), None);
+        assert_eq!(quota(GIB + GIB / 2), None);
+        assert_eq!(quota(2 * GIB - 1), Some(8 * GIB));
         assert_eq!(quota(2 * GIB), Some(8 * GIB));
         assert_eq!(quota(8 * GIB), Some(12 * GIB));
         assert_eq!(quota(u64::MAX), Some(u64::MAX));
