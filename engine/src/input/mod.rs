@@ -1,4 +1,5 @@
-//! From a path to one state: finds the files, unpacks them and applies the log. Start at `member`.
+//! Opens any supported input as a single db: finds the files, unpacks them and applies the WAL.
+//! Start reading at `member`.
 
 pub(crate) mod archive;
 pub(crate) mod clock;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::{
     DeletedKey, EffectOnKeys, Outcome, Request, WalExtent,
     committed::{Commitment, Entries},
-    generations::{self, Followed},
+    generations::{self, KeyHistories},
     infer::{self, Assumption},
-    parse::Parsed,
+    parse::ParsedRequest,
     proofs::Proofs,
     replayed::{self, Replayed},
     stored::StoredState,
@@ -28,14 +28,15 @@ pub(crate) struct WalChanges<'a> {
     times: LogTimes,
     deleted: Vec<DeletedKey<'a>>,
     /// For each entry, its key if it has one write of one key.
-    only_keys: Vec<Option<&'a [u8]>>,
+    single_keys: Vec<Option<&'a [u8]>>,
     contradicts_db: bool,
     ends_before_db: bool,
     begins_with_empty_store: bool,
 }
 
 impl<'a> WalChanges<'a> {
-    /// Reads the WAL of `opened`, and uses as much of its db as can be read. An input without a WAL has no requests.
+    /// Reads the WAL of `opened`, and uses as much of its db as can be read. An input without a WAL
+    /// has no requests.
     ///
     /// # Errors
     /// If the work was interrupted. Damage only makes outcomes unknown.
@@ -43,7 +44,8 @@ impl<'a> WalChanges<'a> {
         Self::read_with(opened, Assumption::Allowed, progress)
     }
 
-    /// Like [`WalChanges::read`], for a caller that writes the changes to a server.
+    /// Like [`WalChanges::read`], but no outcome rests on the [`Assumption`] about a purged WAL.
+    /// This is for a caller that writes the changes to a server.
     pub(crate) fn read_without_assumption(
         opened: &'a Opened,
         progress: &dyn Progress,
@@ -51,7 +53,8 @@ impl<'a> WalChanges<'a> {
         Self::read_with(opened, Assumption::Forbidden, progress)
     }
 
-    /// Like [`WalChanges::read`], and saves a later [`WalChanges::extent_of`] from reading again.
+    /// Like [`WalChanges::read`], but also caches the extent in `opened`, so that
+    /// [`WalChanges::extent_of`] need not read the WAL again.
     pub(crate) fn read_and_cache_extent(
         opened: &'a Opened,
         progress: &dyn Progress,
@@ -62,7 +65,8 @@ impl<'a> WalChanges<'a> {
         Ok(wal)
     }
 
-    /// Returns `None` unless `opened` has a WAL with entries.
+    /// Returns the part of the history that the WAL of `opened` covers, or `None` if there is no
+    /// WAL with entries. The result is cached in `opened`.
     pub(crate) fn extent_of(
         opened: &'a Opened,
         progress: &dyn Progress,
@@ -71,7 +75,7 @@ impl<'a> WalChanges<'a> {
         if cache.get().is_none() {
             Self::read_and_cache_extent(opened, progress)?;
         }
-        Ok(cache.get().and_then(|kept| kept.downcast_ref::<Option<WalExtent>>()?.as_ref()))
+        Ok(cache.get().and_then(|cached| cached.downcast_ref::<Option<WalExtent>>()?.as_ref()))
     }
 
     fn read_with(
@@ -94,6 +98,8 @@ impl<'a> WalChanges<'a> {
         Self::new(log, segments, None, Assumption::Allowed, progress)
     }
 
+    /// Proves what it can about the entries of `log`, first by replay and then by inference from
+    /// the db `stored`.
     pub(super) fn new(
         log: &'a Log<'a>,
         segments: &[Segment<'a>],
@@ -106,6 +112,7 @@ impl<'a> WalChanges<'a> {
         let replayed = replayed::prove(log, &entries, stored, &mut proofs, progress)?;
         let contradicts_db =
             infer::prove(&entries, stored, replayed, assumption, &mut proofs, progress)?;
+
         let processes = Processes::of_log(log);
         let ends_before_db =
             stored.zip(entries.all.last()).is_some_and(|(db, last)| last.entry.index < db.index);
@@ -118,8 +125,10 @@ impl<'a> WalChanges<'a> {
             begins_with_empty_store: replayed != Replayed::Nothing,
             ..Self::default()
         };
-        let Followed { times, deleted, only_keys } = generations::follow(&changes, progress)?;
-        (changes.times, changes.deleted, changes.only_keys) = (times, deleted, only_keys);
+
+        let KeyHistories { times, deleted, single_keys } =
+            generations::follow_keys(&changes, progress)?;
+        (changes.times, changes.deleted, changes.single_keys) = (times, deleted, single_keys);
         Ok(changes)
     }
 
@@ -128,7 +137,8 @@ impl<'a> WalChanges<'a> {
         self.entries.all.len()
     }
 
-    /// All entries in the order in which they were written. Apart from overruled ones, that is the order of their indexes.
+    /// All entries in the order in which they were written. Apart from overruled ones, that is the
+    /// order of their indexes.
     pub(crate) fn requests(&self) -> impl DoubleEndedIterator<Item = Request<'a>> + '_ {
         (0..self.len()).filter_map(|position| self.get(position))
     }
@@ -138,22 +148,23 @@ impl<'a> WalChanges<'a> {
         self.get_wanted(position, &|_| true)
     }
 
-    /// Like [`WalChanges::get`]. An entry that only writes a key which is not `wanted` is not decoded, and has no writes and no user.
+    /// Like [`WalChanges::get`], but does not decode an entry that only writes one key which is not
+    /// `wanted`. Such a request is returned without writes and without a user.
     pub(crate) fn get_wanted(
         &self,
         position: usize,
         wanted: &dyn Fn(&'a [u8]) -> bool,
     ) -> Option<Request<'a>> {
         let entry = self.entries.all.get(position)?.entry;
-        let parsed = match self.only_keys.get(position) {
-            Some(Some(key)) if !wanted(key) => Parsed::default(),
-            _ => Parsed::of(&entry),
+        let parsed = match self.single_keys.get(position) {
+            Some(Some(key)) if !wanted(key) => ParsedRequest::default(),
+            _ => ParsedRequest::of(&entry),
         };
         let mut request = self.proofs.request(position, &entry, &parsed);
         match self.entries.commitment.get(position)? {
             Commitment::Committed => {}
             Commitment::Uncertain => request.outcome = Outcome::PossiblyUncommitted,
-            Commitment::Replaced(outcome) => return Some(replaced(request, *outcome)),
+            Commitment::Replaced(outcome) => return Some(with_replaced_outcome(request, *outcome)),
         }
         request.write_time_bounds = self.write_time_bounds(entry.index);
         Some(request)
@@ -161,8 +172,10 @@ impl<'a> WalChanges<'a> {
 
     /// The entry whose record begins at `offset` in the segment with this number.
     pub(crate) fn at(&self, segment: u32, offset: u64) -> Option<Request<'a>> {
-        let all = &self.entries.all;
-        self.get(all.binary_search_by_key(&(segment, offset), |it| (it.segment, it.offset)).ok()?)
+        let entries = &self.entries.all;
+        self.get(
+            entries.binary_search_by_key(&(segment, offset), |it| (it.segment, it.offset)).ok()?,
+        )
     }
 
     /// When the entry `index` was written.
@@ -175,7 +188,8 @@ impl<'a> WalChanges<'a> {
         &self.deleted
     }
 
-    /// Whether the db cannot be the result of this WAL. Outcomes that would rest on the contradicting records are unknown.
+    /// Whether the db cannot be the result of this WAL. Outcomes that would rest on the
+    /// contradicting records are unknown.
     pub(crate) fn contradicts_db(&self) -> bool {
         self.contradicts_db
     }
@@ -194,13 +208,17 @@ impl<'a> WalChanges<'a> {
         self.begins_with_empty_store
     }
 
+    /// The revision that the entry at `position` created, if the revision is proven and the entry
+    /// is committed.
     pub(super) fn committed_revision(&self, position: usize) -> Option<i64> {
         let is_committed = self.entries.commitment[position] == Commitment::Committed;
         self.proofs.revision(position).filter(|_| is_committed)
     }
 
+    /// Whether the entry at `position` deletes a range or revokes a lease whose keys are not all
+    /// known.
     pub(super) fn may_remove_unnamed_keys(&self, position: usize) -> bool {
-        let has_one_key = matches!(self.only_keys.get(position), Some(Some(_)));
+        let has_one_key = matches!(self.single_keys.get(position), Some(Some(_)));
         !has_one_key
             && self
                 .get(position)
@@ -212,8 +230,9 @@ impl<'a> WalChanges<'a> {
     }
 }
 
-/// Gives its `outcome` to a request that a later record of the WAL replaced.
-fn replaced(mut request: Request<'_>, outcome: Outcome) -> Request<'_> {
+/// Sets the `outcome` of a request that a later record of the WAL replaced. The writes of an
+/// overruled request have changed nothing.
+fn with_replaced_outcome(mut request: Request<'_>, outcome: Outcome) -> Request<'_> {
     request.outcome = outcome;
     if outcome == Outcome::Overruled {
         for write in &mut request.writes {

@@ -18,14 +18,14 @@ pub struct CoveredRange<N> {
     pub last: N,
 }
 
-/// Why changes may be missing from an answer.
+/// The reason why changes may be missing from an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum GapCause {
-    /// A compaction has removed them, and no WAL was searched.
+    /// A compaction has removed the changes, and no WAL was searched.
     Compacted,
-    /// They are older than the WAL, which was purged or began after a restore.
+    /// The changes are older than the WAL, which was purged or began after a restore.
     BeforeWal,
     /// The member caught up by a snapshot from its leader, and never received the entries.
     LeaderSnapshot,
@@ -36,7 +36,7 @@ pub enum GapCause {
     Uncommitted,
     /// The entry ends a lease or deletes a range, and the files do not name all of these keys.
     UnnamedKeys,
-    /// Their records are missing from a damaged db.
+    /// The records of the changes are missing from a damaged db.
     LostRecords,
 }
 
@@ -69,27 +69,31 @@ impl HistoryGap {
         }
     }
 
-    /// Whether the limits leave room for a change. No change has revision 1.
+    /// Whether the revision limits leave room for a change. An empty store is at revision 1, so the
+    /// first change has revision 2.
     pub(crate) fn may_have_changes(&self) -> bool {
         self.last_revision.is_none_or(|last| last >= self.first_revision.unwrap_or(2))
     }
 }
 
-/// What a WAL shows, whatever the db beside it has.
+/// The part of the history that a WAL covers, independent of the records in the db beside it.
 #[derive(Clone, Debug)]
 pub(crate) struct WalExtent {
     pub entries: CoveredRange<u64>,
+    /// When the first entry was written.
     pub first_written: Bounds,
     pub proven_revisions: Option<CoveredRange<i64>>,
     /// The gaps before and between the entries.
     pub gaps: Vec<HistoryGap>,
     /// The gap that follows if the member had further entries.
     pub possible_gap_at_end: HistoryGap,
+    /// The last entries of the WAL, if they are possibly uncommitted.
     pub uncommitted_at_end: Option<HistoryGap>,
 }
 
 impl WalExtent {
-    /// Returns `None` if the WAL has no entry.
+    /// Finds the range of the entries in `wal` and the gaps around them. Returns `None` if the WAL
+    /// has no entry.
     pub(super) fn of(wal: &WalChanges<'_>, opened: &Opened) -> Option<Self> {
         let entries = wal.entries();
         let last_run = entries.runs.last()?;
@@ -98,9 +102,11 @@ impl WalExtent {
         let revisions = ProvenRevisions::of(wal);
 
         let mut gaps = Vec::new();
+
+        // In a damaged WAL, the name of the first segment can show that its first entries are lost.
         let is_damaged = opened.raft_files().is_some_and(|files| files.as_log().behind.is_some());
         let first_lost =
-            opened.raft_index_in_first_segment_name().filter(|named| is_damaged && *named < first);
+            opened.raft_index_in_first_segment_name().filter(|index| is_damaged && *index < first);
         gaps.extend(first_lost.map(|lost| revisions.gap(GapCause::LostEntries, lost, first - 1)));
         if !wal.begins_with_empty_store() {
             let first = first_lost.unwrap_or(first);
@@ -109,7 +115,9 @@ impl WalExtent {
             let restored = HistoryGap { first_entry: None, last_entry: None, ..before };
             gaps.push(if first > 1 { before } else { restored });
         }
+
         for (earlier, later) in entries.runs.iter().zip(&entries.runs[1..]) {
+            // `--force-new-cluster` ends a run without leaving a gap.
             if earlier.precedes_forced_start && !later.precedes_forced_start {
                 continue;
             }
@@ -121,6 +129,7 @@ impl WalExtent {
                 gaps.push(revisions.gap(cause_of_gap(opened, last_lost), first_lost, last_lost));
             }
         }
+
         for run in &entries.runs {
             let indexes = parallel::filter_map(&run.positions, |position| {
                 wal.may_remove_unnamed_keys(*position).then(|| entries.index(*position))
@@ -140,13 +149,14 @@ impl WalExtent {
     }
 }
 
-/// Explains why the WAL lacks the entries up to `last_lost`.
+/// Explains why the WAL lacks the entries up to `last_lost`. In an undamaged WAL, a snapshot record
+/// at that index means that the leader sent a snapshot instead.
 pub(crate) fn cause_of_gap(opened: &Opened, last_lost: u64) -> GapCause {
     let log = opened.raft_files().map(|files| files.as_log());
-    let is_received = log.is_some_and(|log| {
+    let has_snapshot_record = log.is_some_and(|log| {
         log.behind.is_none() && log.snapshots.iter().any(|mark| mark.index() == last_lost)
     });
-    if is_received && !opened.has_damaged_wal() {
+    if has_snapshot_record && !opened.has_damaged_wal() {
         GapCause::LeaderSnapshot
     } else {
         GapCause::LostEntries
@@ -174,18 +184,21 @@ impl ProvenRevisions {
         Some(CoveredRange { first: self.0.first()?.revision, last: self.0.last()?.revision })
     }
 
+    /// Returns the gap for the possibly uncommitted entries at the end of `run`, if it has any.
     fn uncommitted_end(&self, wal: &WalChanges<'_>, run: &Run) -> Option<HistoryGap> {
         let entries = wal.entries();
         let is_committed =
             |position: &usize| entries.commitment[*position] == Commitment::Committed;
-        let rest = &run.positions[run.positions.partition_point(is_committed)..];
+        let uncommitted = &run.positions[run.positions.partition_point(is_committed)..];
         Some(self.gap(
             GapCause::Uncommitted,
-            entries.index(*rest.first()?),
-            entries.index(*rest.last()?),
+            entries.index(*uncommitted.first()?),
+            entries.index(*uncommitted.last()?),
         ))
     }
 
+    /// Returns the gap of these entries. Its revisions are limited by the nearest proven revision
+    /// on each side.
     fn gap(&self, cause: GapCause, first_entry: u64, last_entry: u64) -> HistoryGap {
         let before = self.0[..self.0.partition_point(|it| it.index < first_entry)].last();
         let after = self.0.get(self.0.partition_point(|it| it.index <= last_entry));

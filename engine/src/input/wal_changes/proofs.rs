@@ -1,7 +1,8 @@
-//! Stores what is proven about each entry. A WAL can have millions of entries, so the usual case takes little memory.
+//! Stores what is proven about each entry. A WAL can have millions of entries, so the usual case
+//! takes little memory.
 
 use super::{
-    Branch, EffectOnKeys, Outcome, RemovedKey, Request, Write, WriteKind, parse::Parsed,
+    Branch, EffectOnKeys, Outcome, RemovedKey, Request, Write, WriteKind, parse::ParsedRequest,
     request::NestedBranch,
 };
 use crate::{formats::pb::wire::EntryRef, input::clock::Bounds};
@@ -23,12 +24,12 @@ pub(super) struct WriteProof<'a> {
     pub version: i64,
     /// 0 if it is unknown.
     pub create_revision: i64,
-    pub details: Option<Box<Details<'a>>>,
+    pub details: Option<Box<WriteDetails<'a>>>,
 }
 
-/// The results that few writes have.
+/// The results that only a few writes have. They are boxed to keep [`WriteProof`] small.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Details<'a> {
+pub(super) struct WriteDetails<'a> {
     /// The value after a put that keeps the old value or lease.
     pub value: Option<&'a [u8]>,
     /// The lease after such a put.
@@ -47,18 +48,19 @@ impl WriteProof<'_> {
 /// The proofs of all entries, by their position in the WAL.
 #[derive(Default)]
 pub(super) struct Proofs<'a> {
-    /// Each with the position of its first write in `writes`.
+    /// The proof of each request, with the position of its first write in `writes`.
     requests: Vec<Option<(RequestProof, usize)>>,
     writes: Vec<WriteProof<'a>>,
 }
 
 impl<'a> Proofs<'a> {
-    /// Nothing is proven about any of `entries` entries.
-    pub fn new(entries: usize) -> Self {
-        Self { requests: vec![None; entries], writes: Vec::new() }
+    /// Creates the table for `entry_count` entries, about which nothing is proven yet.
+    pub fn new(entry_count: usize) -> Self {
+        Self { requests: vec![None; entry_count], writes: Vec::new() }
     }
 
-    /// Stores the proof of an entry, unless it has one. `writes` must have one item for each of its operations.
+    /// Stores the proof of an entry, unless it has one. `writes` must have one item for each of its
+    /// operations.
     pub fn add(&mut self, position: usize, request: RequestProof, writes: Vec<WriteProof<'a>>) {
         if let Some(slot @ None) = self.requests.get_mut(position) {
             *slot = Some((request, self.writes.len()));
@@ -76,22 +78,25 @@ impl<'a> Proofs<'a> {
         request.revision
     }
 
-    /// Describes the `entry` at `position`, without its time.
+    /// Combines the request `parsed` from `entry` with the proof at `position`. The caller fills in
+    /// the time.
     pub fn request(
         &self,
         position: usize,
         entry: &EntryRef<'a>,
-        parsed: &Parsed<'a>,
+        parsed: &ParsedRequest<'a>,
     ) -> Request<'a> {
         let (proof, writes) = match self.requests.get(position).copied().flatten() {
             Some((proof, first)) => (proof, self.writes.get(first..).unwrap_or_default()),
             None => (RequestProof::default(), &[][..]),
         };
+
         let unproven = WriteProof::default();
         let writes = parsed.operations.iter().enumerate().map(|(number, operation)| {
             let proof = writes.get(number).unwrap_or(&unproven);
             let details = proof.details.as_deref();
-            let removes = matches!(operation.kind, WriteKind::DeleteRange | WriteKind::RevokeLease);
+            let removes_many =
+                matches!(operation.kind, WriteKind::DeleteRange | WriteKind::RevokeLease);
             let is_complete = details.is_some_and(|details| details.is_complete);
             let nested = operation.place.filter(|place| place.txn > 0);
             Write {
@@ -108,7 +113,7 @@ impl<'a> Proofs<'a> {
                 version: (proof.version > 0).then_some(proof.version),
                 create_revision: (proof.create_revision > 0).then_some(proof.create_revision),
                 removed: details.map(|details| details.removed.clone()).unwrap_or_default(),
-                may_remove_others: removes
+                may_remove_others: removes_many
                     && proof.effect != EffectOnKeys::Unchanged
                     && !is_complete,
             }

@@ -6,19 +6,20 @@ use serde::Serialize;
 
 use crate::input::clock::Bounds;
 
-/// What came of a request in a WAL.
+/// The result of a request in a WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Outcome {
-    /// etcd executed it; of a transaction, the success branch. It may still have changed nothing, like the deletion of a key
-    /// that does not exist.
+    /// etcd executed the request or, for a transaction, its success branch. It may still have
+    /// changed nothing, like the deletion of a key that does not exist.
     Applied,
-    /// A comparison of the transaction was false, so etcd executed the failure branch. That branch may have writes too.
+    /// A comparison of the transaction was false, so etcd executed the failure branch. That branch
+    /// may have writes too.
     ComparisonFailed,
     /// etcd answered with an error, such as "permission denied", and changed nothing.
     Refused,
-    /// It was never committed: a later leader replaced the entry.
+    /// The request was never committed: a later leader replaced the entry.
     Overruled,
     /// The files do not prove that the entry was committed.
     PossiblyUncommitted,
@@ -45,9 +46,9 @@ impl fmt::Display for Outcome {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Branch {
-    /// It runs if all comparisons are true.
+    /// The operations that run if all comparisons are true.
     Success,
-    /// It runs otherwise.
+    /// The operations that run if a comparison is false.
     Failure,
 }
 
@@ -76,7 +77,8 @@ pub(crate) struct NestedBranch {
 
 /// An entry of the WAL.
 ///
-/// For [`Outcome::PossiblyUncommitted`], the branch, the revision and the writes say what happens if the entry is committed.
+/// For [`Outcome::PossiblyUncommitted`], the branch, the revision and the writes say what happens
+/// if the entry is committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request<'a> {
     /// Raft index. An overruled entry has the same index as the one that replaced it.
@@ -93,10 +95,11 @@ pub(crate) struct Request<'a> {
     pub outcome: Outcome,
     /// The branch that ran, if the request is a transaction and that is proven.
     pub branch: Option<Branch>,
-    /// The revision that the request created; `None` if it created none, or the number is not proven.
+    /// The revision that the request created; `None` if it created none, or the number is not
+    /// proven.
     pub revision: Option<i64>,
-    /// All writes that the request contains, in both branches, in the order of execution. [`Write::effect`] says which of
-    /// them changed something.
+    /// All writes that the request contains, in both branches, in the order of execution.
+    /// [`Write::effect`] says which of them changed something.
     pub writes: Vec<Write<'a>>,
 }
 
@@ -108,7 +111,8 @@ pub(crate) enum WriteKind {
     Delete,
     /// Deletes the keys from `key` up to `range_end`.
     DeleteRange,
-    /// Revokes `lease` and deletes its keys. The WAL does not say whether a client asked for that or the lease expired.
+    /// Revokes `lease` and deletes its keys. The WAL does not say whether a client asked for that
+    /// or the lease expired.
     RevokeLease,
 }
 
@@ -131,17 +135,20 @@ pub(crate) struct Write<'a> {
     pub key: &'a [u8],
     /// The end of the range, as in etcd's API. Empty for the other kinds.
     pub range_end: &'a [u8],
-    /// The value of a put. `None` for the other kinds, and if the put keeps an old value that is unknown.
-    pub value: Option<&'a [u8]>,
-    /// The lease of a put (0 for none), or the revoked lease. `None` for deletions, and if the put keeps an old lease that is
+    /// The value of a put. `None` for the other kinds, and if the put keeps an old value that is
     /// unknown.
+    pub value: Option<&'a [u8]>,
+    /// The lease of a put (0 for none), or the revoked lease. `None` for deletions, and if the put
+    /// keeps an old lease that is unknown.
     pub lease: Option<i64>,
-    /// The branch of the outermost transaction that contains the write; `None` outside a transaction.
+    /// The branch of the outermost transaction that contains the write; `None` outside a
+    /// transaction.
     pub branch: Option<Branch>,
     /// The innermost branch that contains the write, if that belongs to a nested transaction.
     pub nested: Option<NestedBranch>,
-    /// The `mod_revision` that the key must have for this write to run; 0 if the key must not exist. The client chose this
-    /// number, so it is only a fact if the effect is [`EffectOnKeys::Changed`].
+    /// The `mod_revision` that the key must have for this write to run; 0 if the key must not
+    /// exist. The client chose this number, so it is only a fact if the effect is
+    /// [`EffectOnKeys::Changed`].
     pub required_mod_revision: Option<i64>,
     pub effect: EffectOnKeys,
     /// The sub revision of a put or of the deletion of one key, if it is proven.

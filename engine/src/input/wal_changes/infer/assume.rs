@@ -1,11 +1,14 @@
 //! The one assumption: an upper bound for the revision near the beginning of a purged WAL.
 //!
-//! No file says which revision the store had at the first entry. So in theory, all early requests may have failed and only
-//! repeat what was written before them. A put gets a probable revision from the next request that compares with its key, or
-//! from a record with its content, provided that
-//! the put has no condition. If these numbers rise by exactly one for each of many requests in a row, we assume that at
-//! least one of them is true. This limits the revision after the last of these requests. It makes no single number count, and
-//! without a db it proves no outcome.
+//! No file says which revision the store had at the first entry. So in theory, all early requests
+//! may have failed and only repeat what was written before them. A put gets a probable revision
+//! from the next request that compares with its key or, if the put has no condition, from a record
+//! with its content.
+//!
+//! A *streak* is a sequence of requests whose probable revisions rise by exactly one for each
+//! request that can create a revision. If a streak is long, we assume that at least one of its
+//! revisions is true. This only limits the revision after the streak. It does not make any single
+//! probable revision count as proven, and without a db it proves no outcome.
 
 use super::{
     anchors::Anchor,
@@ -13,10 +16,10 @@ use super::{
     solve::{Contradiction, Solver},
 };
 
-/// The length of the row that is trusted at the beginning of the run.
-const FIRST_ROW: usize = 8;
-/// The length of the rows that are trusted wherever the revision is still open after that.
-const LATER_ROWS: usize = 32;
+/// The length of the streak that is trusted at the beginning of the run.
+const FIRST_STREAK_LEN: usize = 8;
+/// The length of the streaks that are trusted wherever the revision is still open after that.
+const LATER_STREAK_LEN: usize = 32;
 
 /// Whether outcomes may rest on the assumption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,43 +29,55 @@ pub(in crate::input::wal_changes) enum Assumption {
 }
 
 impl Solver<'_, '_> {
-    /// Limits the revision after the first row of matching numbers.
-    pub(super) fn assume_first_row(&mut self, anchors: &[Anchor<'_>]) -> Result<(), Contradiction> {
-        let first = self.rows(anchors, FIRST_ROW).into_iter().next();
-        first.map_or(Ok(()), |(at, revision)| self.narrow_revision(at, Span::at_most(revision)))
-    }
-
-    /// Limits the revision after every long row.
-    pub(super) fn assume_later_rows(
+    /// Limits the revision after the first streak.
+    pub(super) fn assume_first_streak(
         &mut self,
         anchors: &[Anchor<'_>],
     ) -> Result<(), Contradiction> {
-        let mut rows = self.rows(anchors, LATER_ROWS).into_iter();
-        rows.try_for_each(|(at, revision)| self.narrow_revision(at, Span::at_most(revision)))
+        let first = self.streaks(anchors, FIRST_STREAK_LEN).into_iter().next();
+        first.map_or(Ok(()), |(step_index, revision)| {
+            self.narrow_revision(step_index, Span::at_most(revision))
+        })
     }
 
-    /// The position after each row of `length` matching numbers, and the revision that they give there. Rows that contradict
-    /// what is proven are left out.
-    fn rows(&self, anchors: &[Anchor<'_>], length: usize) -> Vec<(usize, i64)> {
-        let (mut rows, mut matching) = (Vec::new(), 0);
+    /// Limits the revision after every long streak.
+    pub(super) fn assume_later_streaks(
+        &mut self,
+        anchors: &[Anchor<'_>],
+    ) -> Result<(), Contradiction> {
+        let mut streaks = self.streaks(anchors, LATER_STREAK_LEN).into_iter();
+        streaks.try_for_each(|(step_index, revision)| {
+            self.narrow_revision(step_index, Span::at_most(revision))
+        })
+    }
+
+    /// Returns the position after each streak of `length` puts, and the probable revision there.
+    /// Streaks that contradict what is proven are left out.
+    fn streaks(&self, anchors: &[Anchor<'_>], length: usize) -> Vec<(usize, i64)> {
+        let (mut streaks, mut streak_len) = (Vec::new(), 0);
         let (mut possible_revisions, mut offset) = (0, None);
-        for (at, probable) in self.probable_revisions(anchors).into_iter().enumerate() {
-            if self.model.steps[at].creates_revision == Some(false) {
+        for (step_index, probable) in self.probable_revisions(anchors).into_iter().enumerate() {
+            if self.model.steps[step_index].creates_revision == Some(false) {
                 continue;
             }
             possible_revisions += 1;
             let Some(revision) = probable else { continue };
-            let own = Some(revision.saturating_sub(possible_revisions));
-            matching = if own == offset { matching + 1 } else { 1 };
-            offset = own;
-            if matching >= length && revision >= self.revisions[at + 1].low {
-                rows.push((at + 1, revision));
-                matching = 0;
+
+            // Within a streak, the revision and the count rise together, so their difference is
+            // constant.
+            let step_offset = Some(revision.saturating_sub(possible_revisions));
+            streak_len = if step_offset == offset { streak_len + 1 } else { 1 };
+            offset = step_offset;
+            if streak_len >= length && revision >= self.revisions[step_index + 1].low {
+                streaks.push((step_index + 1, revision));
+                streak_len = 0;
             }
         }
-        rows
+        streaks
     }
 
+    /// Returns for each step the revision that it probably created, if a later comparison or a
+    /// record of the db suggests one.
     fn probable_revisions(&self, anchors: &[Anchor<'_>]) -> Vec<Option<i64>> {
         let model = &*self.model;
         let mut probable = vec![None; model.steps.len()];
@@ -85,7 +100,7 @@ impl Solver<'_, '_> {
         // A client that creates its defaults at each start repeats old records in failed
         // transactions. If a put without a condition repeats a record, it has written the newest.
         for anchor in anchors.iter().rev() {
-            if let [only] = anchor.equal
+            if let [only] = anchor.same_content
                 && model.steps[only.step].tests.range().is_empty()
             {
                 probable[only.step] = Some(anchor.revision);

@@ -14,25 +14,29 @@ use crate::{
     input::wal_changes::{
         BATCH, Branch, EffectOnKeys, Outcome, RemovedKey, WriteKind,
         committed::Entries,
-        parse::{Operation, Parsed},
-        proofs::{Details, Proofs, RequestProof, WriteProof},
+        parse::{Operation, ParsedRequest},
+        proofs::{Proofs, RequestProof, WriteDetails, WriteProof},
     },
 };
 
-/// Adds the results of all entries to `proofs`, except those that `is_open` names by their index.
+/// Adds the results of all entries to `proofs`, except those whose raft index `is_undecided`
+/// accepts.
 pub(super) fn conclude<'a>(
     solver: &Solver<'_, 'a>,
     entries: &Entries<'a>,
-    is_open: impl Fn(u64) -> bool + Sync,
+    is_undecided: impl Fn(u64) -> bool + Sync,
     proofs: &mut Proofs<'a>,
 ) {
     let steps = &solver.model.steps;
-    let read = |at: usize| {
-        let Origin::Entry(position) = steps[at].origin else { return None };
-        if is_open(entries.index(position)) {
+    let read = |step_index: usize| {
+        let Origin::Entry(position) = steps[step_index].origin else { return None };
+        if is_undecided(entries.index(position)) {
             return None;
         }
-        Some((position, read_step(solver, at, &Parsed::of(&entries.all[position].entry))))
+        Some((
+            position,
+            read_step(solver, step_index, &ParsedRequest::of(&entries.all[position].entry)),
+        ))
     };
     for first in (0..steps.len()).step_by(BATCH) {
         let batch = parallel::map_numbers(first..steps.len().min(first + BATCH), read);
@@ -42,13 +46,14 @@ pub(super) fn conclude<'a>(
     }
 }
 
-/// Reads the results of the step `at`, whose request is `parsed`.
+/// Reads the results of one step, whose request is `parsed`. An outcome is proven if all remaining
+/// paths agree on it.
 fn read_step<'a>(
     solver: &Solver<'_, 'a>,
-    at: usize,
-    parsed: &Parsed<'a>,
+    step_index: usize,
+    parsed: &ParsedRequest<'a>,
 ) -> (RequestProof, Vec<WriteProof<'a>>) {
-    let (step, paths) = (&solver.model.steps[at], Paths::of(parsed));
+    let (step, paths) = (&solver.model.steps[step_index], Paths::of(parsed));
     let is_within = |set: PathSet| step.possible & !set == 0;
     let mut branches = [Branch::Success, Branch::Failure].into_iter();
     let branch = branches.find(|branch| is_within(paths.branch(0, *branch)));
@@ -59,8 +64,9 @@ fn read_step<'a>(
         None if is_within(paths.all) && parsed.txns.is_empty() => Outcome::Applied,
         None => Outcome::Unknown,
     };
+
     let creates_revision = step.creates_revision == Some(true);
-    let revision = if creates_revision { solver.revisions[at + 1].exact() } else { None };
+    let revision = if creates_revision { solver.revisions[step_index + 1].exact() } else { None };
     let writes = WriteReader::new(solver, step, revision).read(parsed, &paths);
     (RequestProof { outcome, branch, revision }, writes)
 }
@@ -71,7 +77,7 @@ struct WriteReader<'r, 'a> {
     step: &'r Step,
     revision: Option<i64>,
     /// For each touch, the number of actions that may have run.
-    actions: Vec<usize>,
+    action_counts: Vec<usize>,
     /// The next sub revision, as long as the number of records of all earlier writes is known.
     next_sub: Option<u32>,
     /// The keys whose tombstones earlier writes account for.
@@ -80,15 +86,17 @@ struct WriteReader<'r, 'a> {
 
 impl<'r, 'a> WriteReader<'r, 'a> {
     fn new(solver: &'r Solver<'r, 'a>, step: &'r Step, revision: Option<i64>) -> Self {
-        let mut actions = vec![0; step.touches.range().len()];
+        let mut action_counts = vec![0; step.touches.range().len()];
         for action in solver.model.actions_of(step) {
-            actions[action.touch] += usize::from(action.paths & step.possible != 0);
+            action_counts[action.touch] += usize::from(action.paths & step.possible != 0);
         }
-        Self { solver, step, revision, actions, next_sub: Some(0), removed: HashSet::new() }
+        Self { solver, step, revision, action_counts, next_sub: Some(0), removed: HashSet::new() }
     }
 
-    fn read(mut self, parsed: &Parsed<'a>, paths: &Paths) -> Vec<WriteProof<'a>> {
+    /// Returns a proof for each operation of the request.
+    fn read(mut self, parsed: &ParsedRequest<'a>, paths: &Paths) -> Vec<WriteProof<'a>> {
         let step = self.step;
+        // This gives `None` if the remaining paths do not decide it.
         let has_run = |operation: &Operation<'_>| {
             let through = paths.through(operation.place);
             if step.possible & through == 0 || step.creates_revision == Some(false) {
@@ -96,20 +104,25 @@ impl<'r, 'a> WriteReader<'r, 'a> {
             }
             (step.possible & !through == 0 && paths.is_certain(operation.place)).then_some(true)
         };
-        let may_run = parsed.operations.iter().filter(|it| has_run(it) != Some(false)).count();
+        let possible_writes =
+            parsed.operations.iter().filter(|it| has_run(it) != Some(false)).count();
+
         // A tombstone can only be assigned to a deletion if no other one may have made it instead.
         let is_path_known = parsed.operations.iter().all(|it| has_run(it).is_some());
         let tombstones = match self.revision {
             Some(revision) if is_path_known => Some(self.solver.history.tombstones_at(revision)),
             _ => None,
         };
-        // After a put of the same key, a later deletion may have made it.
+        // If the request also puts a deleted key, the tombstone may belong to a deletion after that
+        // put.
         let tombstones = tombstones.filter(|tombstones| {
             let deleted: HashSet<&[u8]> = tombstones.iter().map(|it| it.key).collect();
             let mut puts = parsed.operations.iter().filter(|it| it.kind == WriteKind::Put);
             !puts.any(|put| deleted.contains(put.key) && has_run(put) == Some(true))
         });
-        let is_only_cause = may_run == 1 && step.creates_revision == Some(true);
+
+        // If the step created a revision and only one write can have run, that write changed a key.
+        let is_only_cause = possible_writes == 1 && step.creates_revision == Some(true);
         let proof = |operation: &Operation<'a>| match (has_run(operation), operation.kind) {
             (Some(false), _) => WriteProof::of(EffectOnKeys::Unchanged),
             (None, _) => {
@@ -120,8 +133,8 @@ impl<'r, 'a> WriteReader<'r, 'a> {
                     EffectOnKeys::Unknown
                 })
             }
-            (Some(true), WriteKind::Put) => self.put(operation),
-            (Some(true), _) => self.delete(operation, tombstones, is_only_cause),
+            (Some(true), WriteKind::Put) => self.prove_put(operation),
+            (Some(true), _) => self.prove_delete(operation, tombstones, is_only_cause),
         };
         parsed.operations.iter().map(proof).collect()
     }
@@ -130,34 +143,42 @@ impl<'r, 'a> WriteReader<'r, 'a> {
     fn only_touch(&self, key: &[u8]) -> Option<Touch> {
         let model = &self.solver.model;
         let (touches, key) = (model.touches_of(self.step), model.key_ids.get(key)?);
-        let at = touches.binary_search_by_key(key, |touch| touch.key).ok()?;
-        (self.actions[at] == 1).then_some(touches[at])
+        let index = touches.binary_search_by_key(key, |touch| touch.key).ok()?;
+        (self.action_counts[index] == 1).then_some(touches[index])
     }
 
-    /// Returns the first of the next `count` sub revisions.
+    /// Reserves the next `count` sub revisions, and returns the first if it is known.
     fn take_subs(&mut self, count: usize) -> Option<u32> {
         let first = self.next_sub;
         self.next_sub = first.and_then(|first| first.checked_add(count.try_into().ok()?));
         first
     }
 
-    fn put(&mut self, put: &Operation<'a>) -> WriteProof<'a> {
+    /// Returns the proof of a put that has run, with those fields of the key that are known
+    /// exactly.
+    fn prove_put(&mut self, put: &Operation<'a>) -> WriteProof<'a> {
         let mut proof =
             WriteProof { sub: self.take_subs(1), ..WriteProof::of(EffectOnKeys::Changed) };
         let touch = self.only_touch(put.key);
         if let Some(fields) = touch.and_then(|touch| self.solver.model.states[touch.after].fields) {
             proof.version = fields.version.exact().unwrap_or_default();
             proof.create_revision = fields.create_revision.exact().unwrap_or_default();
-            if put.keeps() {
-                let details =
-                    Details { value: fields.value, lease: fields.lease, ..Details::default() };
+            if put.keeps_value_or_lease() {
+                let details = WriteDetails {
+                    value: fields.value,
+                    lease: fields.lease,
+                    ..WriteDetails::default()
+                };
                 proof.details = Some(Box::new(details));
             }
         }
         proof
     }
 
-    fn delete(
+    /// Returns the proof of a deletion or a revocation that has run. The removed keys come from
+    /// `tombstones`, the db's tombstones of this revision, and from the model's states if the db
+    /// may lack some.
+    fn prove_delete(
         &mut self,
         operation: &Operation<'a>,
         tombstones: Option<&[Tombstone<'a>]>,
@@ -177,6 +198,7 @@ impl<'r, 'a> WriteReader<'r, 'a> {
             && self.revision.is_some_and(|revision| self.solver.history.has_all_of(revision));
         let is_complete = is_in_db || self.add_removed_by_states(operation, keys, &mut removed);
         removed.sort_unstable_by_key(|removed| removed.key);
+
         let effect = match removed.is_empty() {
             false => EffectOnKeys::Changed,
             true if is_only_cause => EffectOnKeys::Changed,
@@ -187,14 +209,15 @@ impl<'r, 'a> WriteReader<'r, 'a> {
         if operation.kind == WriteKind::Delete {
             match effect {
                 EffectOnKeys::Changed => {
-                    let stored = removed.first().and_then(|it| u32::try_from(it.sub?).ok());
-                    proof.sub = self.take_subs(1).or(stored);
+                    let stored_sub = removed.first().and_then(|it| u32::try_from(it.sub?).ok());
+                    proof.sub = self.take_subs(1).or(stored_sub);
                 }
                 EffectOnKeys::Unchanged => {}
                 EffectOnKeys::Unknown => self.next_sub = None,
             }
             return proof;
         }
+
         if !is_complete {
             self.next_sub = None;
         }
@@ -203,11 +226,13 @@ impl<'r, 'a> WriteReader<'r, 'a> {
                 removed.sub.get_or_insert(sub);
             }
         }
-        proof.details = Some(Box::new(Details { removed, is_complete, ..Details::default() }));
+        proof.details =
+            Some(Box::new(WriteDetails { removed, is_complete, ..WriteDetails::default() }));
         proof
     }
 
-    /// Adds the `keys` that existed before the step and not after it. Returns whether no other key can have been removed.
+    /// Adds the `keys` that existed before the step and not after it. Returns whether no other key
+    /// can have been removed.
     fn add_removed_by_states(
         &mut self,
         operation: &Operation<'a>,
@@ -218,9 +243,9 @@ impl<'r, 'a> WriteReader<'r, 'a> {
         let touches: Vec<Option<Touch>> = match operation.kind {
             WriteKind::Delete => vec![self.only_touch(operation.key)],
             _ => {
-                let all = model.touches_of(self.step).iter().zip(&self.actions);
-                let within = all.filter(|(touch, _)| keys.contains(model.keys[touch.key]));
-                within.map(|(touch, actions)| (*actions == 1).then_some(*touch)).collect()
+                let counted = model.touches_of(self.step).iter().zip(&self.action_counts);
+                let within = counted.filter(|(touch, _)| keys.contains(model.keys[touch.key]));
+                within.map(|(touch, count)| (*count == 1).then_some(*touch)).collect()
             }
         };
         let mut is_complete = match operation.kind {
@@ -228,6 +253,7 @@ impl<'r, 'a> WriteReader<'r, 'a> {
             WriteKind::RevokeLease => self.step.deletes_unnamed == 0,
             WriteKind::Put | WriteKind::Delete => true,
         };
+
         for touch in touches {
             let Some(touch) = touch else {
                 is_complete = false;
@@ -235,7 +261,7 @@ impl<'r, 'a> WriteReader<'r, 'a> {
             };
             let (before, after) = (&model.states[touch.before], &model.states[touch.after]);
             let key = model.keys[touch.key];
-            if before.certain().is_some() && after.fields.is_none() {
+            if before.existing_fields().is_some() && after.fields.is_none() {
                 if self.removed.insert(key) {
                     removed.push(RemovedKey { key, sub: None });
                 }

@@ -15,8 +15,13 @@ use crate::{
     keyspace::schema::bucket,
 };
 
-/// An intact tree is read in this many parts. In a damaged one each leaf is a part, because a part ends at its first error.
+/// An intact tree is read in this many parts. In a damaged one each leaf is a part, because a part
+/// ends at its first error.
 const PARTS: usize = 256;
+/// The number of parts that are read in parallel between two checks of the limits.
+const PARTS_PER_BATCH: usize = PARTS / 8;
+/// A record takes at least this many bytes of the file, with its leaf element and its key.
+const MIN_ITEM_BYTES: u64 = 32;
 
 /// A record of the db.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +49,7 @@ pub(super) struct Tombstone<'a> {
 pub(super) struct History<'a> {
     /// Sorted by key and revision.
     versions: Vec<Version<'a>>,
-    /// For each key the position of its first version, and then the number of all.
+    /// For each key the position of its first version, followed by the number of all versions.
     starts: Vec<usize>,
     /// Sorted by revision.
     tombstones: Vec<Tombstone<'a>>,
@@ -54,17 +59,19 @@ pub(super) struct History<'a> {
 
 /// The records in one part of the tree.
 #[derive(Default)]
-struct Scanned<'a> {
+struct ScannedRecords<'a> {
     versions: Vec<Version<'a>>,
     tombstones: Vec<Tombstone<'a>>,
     /// The number of revisions after the compaction.
-    revisions: i64,
+    revision_count: i64,
     items: usize,
     has_errors: bool,
 }
 
 impl<'a> History<'a> {
-    /// Reads all records that can be read.
+    /// Reads the records of the model's keys and all tombstones from the db, as far as they can be
+    /// read. The history is complete if there was no error and no revision since the compaction is
+    /// missing.
     pub fn read(
         stored: &StoredState<'a>,
         model: &Model<'a>,
@@ -74,42 +81,47 @@ impl<'a> History<'a> {
         let parts = bucket.subtrees(if stored.report.is_some() { PARTS } else { usize::MAX });
         let compacted = stored.revisions.map_or(0, |it| it.compacted.max(1));
         // In a damaged tree, many parts can lead to the same pages.
-        let most = usize::try_from(bucket.db().bytes_in_file() / 32).unwrap_or(usize::MAX);
-        let mut all = Scanned::default();
-        for wave in parts.chunks(PARTS / 8) {
+        let max_items =
+            usize::try_from(bucket.db().bytes_in_file() / MIN_ITEM_BYTES).unwrap_or(usize::MAX);
+
+        let mut total = ScannedRecords::default();
+        for batch in parts.chunks(PARTS_PER_BATCH) {
             progress.go_on()?;
-            let scanned = parallel::map(wave, |part| scan(part, model, compacted));
+            let scanned = parallel::map(batch, |part| scan(part, model, compacted));
             for part in scanned {
-                all.versions.extend(part.versions);
-                all.tombstones.extend(part.tombstones);
-                all.revisions += part.revisions;
-                all.items += part.items;
-                all.has_errors |= part.has_errors;
+                total.versions.extend(part.versions);
+                total.tombstones.extend(part.tombstones);
+                total.revision_count += part.revision_count;
+                total.items += part.items;
+                total.has_errors |= part.has_errors;
             }
-            if all.items > most {
+            if total.items > max_items {
                 return Ok(Self::default());
             }
         }
-        let Scanned { mut versions, mut tombstones, revisions, has_errors, .. } = all;
+
+        let ScannedRecords { mut versions, mut tombstones, revision_count, has_errors, .. } = total;
         versions.par_sort_unstable_by_key(|it| (it.key, it.revision, it.sub));
         tombstones.sort_unstable_by_key(|it| (it.revision, it.sub));
-        let has_all = |it: &Revisions| !has_errors && it.current - compacted == revisions;
-        let complete = stored.revisions.filter(has_all);
+        let has_all_revisions =
+            |it: &Revisions| !has_errors && it.current - compacted == revision_count;
+        let complete = stored.revisions.filter(has_all_revisions);
         let mut history = Self { versions, starts: Vec::new(), tombstones, complete };
-        history.index(model.keys.len());
+        history.index_keys(model.keys.len());
         Ok(history)
     }
 
-    fn index(&mut self, keys: usize) {
+    /// Recomputes `starts` from `versions`.
+    fn index_keys(&mut self, key_count: usize) {
         let start = |key| self.versions.partition_point(|version| version.key < key);
-        self.starts = (0..=keys).map(start).collect();
+        self.starts = (0..=key_count).map(start).collect();
     }
 
     /// Stops trusting the db to be complete, and keeps only the versions that `is_trusted` accepts.
     pub fn distrust(&mut self, is_trusted: impl Fn(&Version<'a>) -> bool) {
         self.complete = None;
         self.versions.retain(is_trusted);
-        self.index(self.starts.len().saturating_sub(1));
+        self.index_keys(self.starts.len().saturating_sub(1));
     }
 
     pub fn versions(&self) -> &[Version<'a>] {
@@ -143,13 +155,16 @@ impl<'a> History<'a> {
         if next.is_some_and(|next| next.revision <= revisions.high) {
             return None;
         }
+
         let Some(last) = last else {
             let complete = self.complete?;
             let is_covered =
                 complete.compacted <= revisions.low && revisions.high <= complete.current;
             return is_covered.then_some(KeyState::ABSENT);
         };
-        // A compaction keeps the newest record of a key up to its revision. One that is unfinished may have left older ones.
+
+        // A compaction keeps the newest record of a key up to its revision. One that is unfinished
+        // may have left older ones.
         let is_newest = self.complete.is_some_and(|complete| {
             revisions.high <= complete.current
                 && next.is_none_or(|next| next.revision > complete.compacted)
@@ -162,6 +177,8 @@ impl<'a> History<'a> {
 }
 
 impl<'a> Version<'a> {
+    /// Whether this is the next version of the same generation of the key, so that no record can
+    /// lie between the two.
     fn directly_follows(&self, earlier: &Self) -> bool {
         self.value.is_some()
             && earlier.value.is_some()
@@ -183,8 +200,10 @@ impl<'a> Version<'a> {
     }
 }
 
-fn scan<'a>(part: &Subtree<'a>, model: &Model<'a>, compacted: i64) -> Scanned<'a> {
-    let mut scanned = Scanned::default();
+/// Collects the tombstones in `part` and the records of the model's keys, and counts the revisions
+/// after `compacted`.
+fn scan<'a>(part: &Subtree<'a>, model: &Model<'a>, compacted: i64) -> ScannedRecords<'a> {
+    let mut scanned = ScannedRecords::default();
     for item in part.items() {
         scanned.items += 1;
         let Some(Record { key, kv }) = item.ok().and_then(|item| Record::decode(&item).ok()) else {
@@ -197,7 +216,8 @@ fn scan<'a>(part: &Subtree<'a>, model: &Model<'a>, compacted: i64) -> Scanned<'a
             scanned.has_errors |= !kv.key.is_empty();
             continue;
         }
-        scanned.revisions += i64::from(revision > compacted && sub == 0);
+
+        scanned.revision_count += i64::from(revision > compacted && sub == 0);
         if key.tombstone {
             scanned.tombstones.push(Tombstone { revision, sub, key: kv.key });
         }

@@ -1,4 +1,5 @@
-//! Sets of possible numbers, and of possible states of a key. An empty set is `None`.
+//! Sets of possible numbers, and of possible states of a key. An operation that would leave an
+//! empty set returns `None`.
 
 use std::cmp::Ordering;
 
@@ -45,20 +46,20 @@ impl Span {
         Self { low: self.low.saturating_add(number), high }
     }
 
-    /// The numbers whose comparison with `wanted` has this `result`.
-    fn assuming(self, operator: CompareResult, wanted: i64, result: bool) -> Option<Self> {
-        let (above, below) = (wanted.saturating_add(1), wanted.saturating_sub(1));
+    /// The numbers whose comparison with `operand` has this `result`.
+    fn assuming(self, operator: CompareResult, operand: i64, result: bool) -> Option<Self> {
+        let (above, below) = (operand.saturating_add(1), operand.saturating_sub(1));
         self.intersect(match (operator, result) {
             (CompareResult::Equal, true) | (CompareResult::NotEqual, false) => {
-                Self::exactly(wanted)
+                Self::exactly(operand)
             }
             (CompareResult::Greater, true) => Self::at_least(above),
-            (CompareResult::Greater, false) => Self::at_most(wanted),
+            (CompareResult::Greater, false) => Self::at_most(operand),
             (CompareResult::Less, true) => Self::at_most(below),
-            (CompareResult::Less, false) => Self::at_least(wanted),
+            (CompareResult::Less, false) => Self::at_least(operand),
             // A span cannot exclude a number in its middle.
-            _ if self.low == wanted => Self::at_least(above),
-            _ if self.high == wanted => Self::at_most(below),
+            _ if self.low == operand => Self::at_least(above),
+            _ if self.high == operand => Self::at_most(below),
             _ => self,
         })
     }
@@ -84,6 +85,7 @@ impl<'a> Fields<'a> {
         value: None,
     };
 
+    /// Returns the fields that both allow, or `None` if they contradict each other.
     pub fn intersect(&self, other: &Self) -> Option<Self> {
         let fields = Self {
             mod_revision: self.mod_revision.intersect(other.mod_revision)?,
@@ -93,16 +95,17 @@ impl<'a> Fields<'a> {
             value: self.value.or(other.value),
         };
         let differs = self.lease.zip(other.lease).is_some_and(|(one, other)| one != other)
-            || self.value.zip(other.value).is_some_and(|(one, other)| !is_same(one, other));
+            || self.value.zip(other.value).is_some_and(|(one, other)| !is_same_value(one, other));
         if differs { None } else { fields.created_before_modified() }
     }
 
-    /// The part that was written at `revision` or earlier.
-    pub fn written_by(self, revision: i64) -> Option<Self> {
+    /// Keeps the cases in which the key was last written at `revision` or earlier.
+    pub fn written_up_to(self, revision: i64) -> Option<Self> {
         let mod_revision = self.mod_revision.intersect(Span::at_most(revision))?;
         Self { mod_revision, ..self }.created_before_modified()
     }
 
+    /// Narrows both revisions by the rule that `create_revision` is at most `mod_revision`.
     fn created_before_modified(self) -> Option<Self> {
         let (created, modified) = (self.create_revision, self.mod_revision);
         Some(Self {
@@ -112,45 +115,49 @@ impl<'a> Fields<'a> {
         })
     }
 
+    /// Returns the narrowest fields that include both.
     fn union(&self, other: &Self) -> Self {
         Self {
             mod_revision: self.mod_revision.union(other.mod_revision),
             create_revision: self.create_revision.union(other.create_revision),
             version: self.version.union(other.version),
             lease: self.lease.filter(|lease| other.lease == Some(*lease)),
-            value: self.value.filter(|value| other.value.is_some_and(|it| is_same(value, it))),
+            value: self
+                .value
+                .filter(|value| other.value.is_some_and(|it| is_same_value(value, it))),
         }
     }
 
+    /// Keeps the cases in which the comparison of `target` has this `result`.
     fn assuming(
         mut self,
         target: Target<'a>,
         operator: CompareResult,
         result: bool,
     ) -> Option<Self> {
-        let narrow = |span: Span, wanted| span.assuming(operator, wanted, result);
+        let narrow = |span: Span, operand| span.assuming(operator, operand, result);
         let known_order = match target {
-            Target::Version(wanted) => {
-                self.version = narrow(self.version, wanted)?;
+            Target::Version(operand) => {
+                self.version = narrow(self.version, operand)?;
                 None
             }
-            Target::CreateRevision(wanted) => {
-                self.create_revision = narrow(self.create_revision, wanted)?;
+            Target::CreateRevision(operand) => {
+                self.create_revision = narrow(self.create_revision, operand)?;
                 None
             }
-            Target::ModRevision(wanted) => {
-                self.mod_revision = narrow(self.mod_revision, wanted)?;
+            Target::ModRevision(operand) => {
+                self.mod_revision = narrow(self.mod_revision, operand)?;
                 None
             }
-            Target::Lease(wanted) => self.lease.map(|lease| lease.cmp(&wanted)),
-            Target::Value(wanted) => {
+            Target::Lease(operand) => self.lease.map(|lease| lease.cmp(&operand)),
+            Target::Value(operand) => {
                 if (operator, result) == (CompareResult::Equal, true) {
-                    self.value.get_or_insert(wanted);
+                    self.value.get_or_insert(operand);
                 }
-                self.value.map(|value| value.cmp(wanted))
+                self.value.map(|value| value.cmp(operand))
             }
         };
-        if known_order.is_some_and(|order| accepts(operator, order) != result) {
+        if known_order.is_some_and(|order| operator_holds(operator, order) != result) {
             return None;
         }
         self.created_before_modified()
@@ -178,7 +185,7 @@ impl<'a> KeyState<'a> {
     }
 
     /// The fields, if the key certainly exists.
-    pub fn certain(&self) -> Option<&Fields<'a>> {
+    pub fn existing_fields(&self) -> Option<&Fields<'a>> {
         if self.may_be_absent { None } else { self.fields.as_ref() }
     }
 
@@ -197,39 +204,41 @@ impl<'a> KeyState<'a> {
     }
 
     /// The states that are possible while the store is at `revision` or earlier.
-    pub fn written_by(&self, revision: i64) -> Option<Self> {
-        Self::new(self.may_be_absent, self.fields.and_then(|fields| fields.written_by(revision)))
+    pub fn written_up_to(&self, revision: i64) -> Option<Self> {
+        Self::new(self.may_be_absent, self.fields.and_then(|fields| fields.written_up_to(revision)))
     }
 
-    /// The states in which a comparison has this `result`. A missing key has zeros, and fails every comparison of its value.
+    /// The states in which a comparison has this `result`. A missing key has zeros, and fails every
+    /// comparison of its value.
     pub fn assuming(
         &self,
         (target, operator): (Target<'a>, CompareResult),
         result: bool,
     ) -> Option<Self> {
-        let if_absent = match target {
+        let result_if_absent = match target {
             Target::Value(_) => false,
-            Target::Version(wanted)
-            | Target::CreateRevision(wanted)
-            | Target::ModRevision(wanted)
-            | Target::Lease(wanted) => accepts(operator, 0.cmp(&wanted)),
+            Target::Version(operand)
+            | Target::CreateRevision(operand)
+            | Target::ModRevision(operand)
+            | Target::Lease(operand) => operator_holds(operator, 0.cmp(&operand)),
         };
         let fields = self.fields.and_then(|fields| fields.assuming(target, operator, result));
-        Self::new(self.may_be_absent && if_absent == result, fields)
+        Self::new(self.may_be_absent && result_if_absent == result, fields)
     }
 
     /// Whether `subset`, which must be a subset of these states, excludes any of them.
     pub fn is_wider_than(&self, subset: &Self) -> bool {
-        let outline = |state: &Self| {
+        let constraints = |state: &Self| {
             state.fields.map(|it| {
                 (it.mod_revision, it.create_revision, it.version, it.lease, it.value.is_some())
             })
         };
-        self.may_be_absent != subset.may_be_absent || outline(self) != outline(subset)
+        self.may_be_absent != subset.may_be_absent || constraints(self) != constraints(subset)
     }
 }
 
-fn accepts(operator: CompareResult, order: Ordering) -> bool {
+/// Whether a comparison with `operator` is true if its two sides have this `order`.
+fn operator_holds(operator: CompareResult, order: Ordering) -> bool {
     match operator {
         CompareResult::Equal => order.is_eq(),
         CompareResult::NotEqual => order.is_ne(),
@@ -238,7 +247,8 @@ fn accepts(operator: CompareResult, order: Ordering) -> bool {
     }
 }
 
-/// Most values that are compared are the same bytes in memory.
-fn is_same(one: &[u8], other: &[u8]) -> bool {
+/// Compares the addresses first, because most values that are compared are the same bytes in
+/// memory.
+fn is_same_value(one: &[u8], other: &[u8]) -> bool {
     std::ptr::eq(one, other) || one == other
 }

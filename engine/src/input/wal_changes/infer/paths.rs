@@ -1,8 +1,8 @@
-//! The ways through a request. A path chooses one branch in each transaction that it reaches.
+//! The paths through a request. A path chooses one branch in each transaction that it reaches.
 
 use crate::input::wal_changes::{
     Branch,
-    parse::{Parsed, Place},
+    parse::{ParsedRequest, TxnBranch},
 };
 
 /// A set of paths, with one bit for each.
@@ -25,21 +25,26 @@ pub(super) struct Paths {
     pub all: PathSet,
     /// For each transaction, the paths through its success branch and through its failure branch.
     branches: Vec<[PathSet; 2]>,
-    /// The transactions from this one on are not told apart, because the request has too many paths.
+    /// The transactions from this one on are not told apart, because the request has too many
+    /// paths.
     distinguished: usize,
 }
 
 impl Paths {
-    pub fn of(parsed: &Parsed<'_>) -> Self {
+    /// Enumerates the paths of a request. A transaction with comparisons doubles the paths that
+    /// reach it, as long as they fit into a [`PathSet`].
+    pub fn of(parsed: &ParsedRequest<'_>) -> Self {
         let mut paths = Self { all: 1, branches: Vec::new(), distinguished: 0 };
         for (txn, parent) in parsed.txns.iter().enumerate() {
             let reached = paths.through(*parent);
             let has_choice = !parsed.comparisons_of(txn).is_empty();
-            let needed = paths.all.count_ones() + if has_choice { reached.count_ones() } else { 0 };
-            if paths.distinguished < txn || needed > REFUSED.trailing_zeros() {
+            let needed_bits =
+                paths.all.count_ones() + if has_choice { reached.count_ones() } else { 0 };
+            if paths.distinguished < txn || needed_bits > REFUSED.trailing_zeros() {
                 paths.branches.push([reached; 2]);
                 continue;
             }
+
             let failure = if has_choice { paths.duplicate(reached) } else { 0 };
             paths.branches.push([reached, failure]);
             paths.distinguished += 1;
@@ -61,7 +66,7 @@ impl Paths {
     }
 
     /// The paths on which an operation at `place` may run.
-    pub fn through(&self, place: Option<Place>) -> PathSet {
+    pub fn through(&self, place: Option<TxnBranch>) -> PathSet {
         place.map_or(self.all, |place| self.branch(place.txn, place.branch))
     }
 
@@ -77,7 +82,7 @@ impl Paths {
     }
 
     /// Whether an operation at `place` runs on every path through it.
-    pub fn is_certain(&self, place: Option<Place>) -> bool {
+    pub fn is_certain(&self, place: Option<TxnBranch>) -> bool {
         place.is_none_or(|place| self.decides(place.txn))
     }
 }

@@ -9,7 +9,7 @@ use crate::input::{
     replay::auth::Auth,
     wal_changes::{
         committed::Entries,
-        parse::{Kind, Parsed},
+        parse::{Kind, ParsedRequest},
     },
 };
 
@@ -42,8 +42,8 @@ pub(super) fn prove_earlier_permissions(
         lowest_revision_after = period.lowest_revision;
 
         for (step, result) in period.steps.iter().rev().zip(&mut results) {
-            let writes = matches!(step.kind, Kind::Keys | Kind::Revoke(_));
-            let Some(request) = writes.then(|| request_of(step)).flatten() else { continue };
+            let is_write = matches!(step.kind, Kind::Keys | Kind::Revoke(_));
+            let Some(request) = is_write.then(|| request_of(step)).flatten() else { continue };
             // Root may write anything, so only a token that is known to be old casts doubt.
             let is_root = request.header.as_ref().is_some_and(|it| it.username == b"root");
             let revision = if is_root { period.lowest_revision } else { period.highest_revision };
@@ -52,10 +52,12 @@ pub(super) fn prove_earlier_permissions(
     }
 }
 
+/// Splits `steps` after each change of users or roles, and limits the auth revision of each period
+/// by the tokens of its requests and by `db_revision`, the auth revision of the db.
 fn periods<'s>(steps: &'s [Step], entries: &Entries<'_>, db_revision: u64) -> Vec<Period<'s>> {
     let is_change = |step: &Step| matches!(step.kind, Kind::ChangeAuth | Kind::SwitchAuth);
     let revision_in_token = |step: &Step| match step.origin {
-        Origin::Entry(position) => Parsed::of(&entries.all[position].entry).auth_revision,
+        Origin::Entry(position) => ParsedRequest::of(&entries.all[position].entry).auth_revision,
         Origin::OldLease { .. } => 0,
     };
 

@@ -1,7 +1,7 @@
 //! Chooses the evidence for each run of entries, and uses less of it if it contradicts itself.
 
 use super::{
-    admission::{Admission, follow_replay},
+    admission::{Admission, apply_replay_refusals},
     anchors::Puts,
     assume::Assumption,
     conclude::conclude,
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Only the last runs are inferred, because each costs a pass over the db.
-const RUNS: usize = 4;
+const MAX_RUNS: usize = 4;
 
 /// How much of the db is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,8 @@ enum Trust {
     Nothing,
 }
 
-/// The attempts in their order, each with whether it uses the assumption of `assume`.
+/// The attempts to solve a run, in order, each with whether it may use the [`Assumption`]. The
+/// first one without a contradiction counts.
 const ATTEMPTS: [(Trust, bool); 5] = [
     (Trust::Everything, true),
     (Trust::Everything, false),
@@ -50,19 +51,20 @@ struct LowerBound {
 }
 
 /// One run, and what is known around it.
-struct Task<'t, 'a> {
+struct RunInference<'t, 'a> {
     entries: &'t Entries<'a>,
     positions: &'t [usize],
     stored: Option<&'t StoredState<'a>>,
     /// Whether the store was empty before the run.
     begins_empty: bool,
     assumption: Assumption,
-    /// From the run after this one.
-    later: Option<LowerBound>,
+    /// The lower bound for the revision before the next run, which was solved earlier.
+    later_bound: Option<LowerBound>,
     progress: &'t dyn Progress,
 }
 
-/// Adds the results that replay has left open to `proofs`. Returns whether an intact db contradicts the WAL.
+/// Adds the results that replay has left open to `proofs`. Returns whether an intact db contradicts
+/// the WAL.
 pub(in crate::input::wal_changes) fn prove<'a>(
     entries: &Entries<'a>,
     stored: Option<&StoredState<'a>>,
@@ -71,61 +73,76 @@ pub(in crate::input::wal_changes) fn prove<'a>(
     proofs: &mut Proofs<'a>,
     progress: &dyn Progress,
 ) -> Result<bool, Interrupted> {
-    let (mut later, mut contradicts_db) = (None, false);
-    for (number, run) in entries.runs.iter().enumerate().rev().take(RUNS) {
-        if number == 0 && replayed == Replayed::FirstRun {
+    let (mut later_bound, mut contradicts_db) = (None, false);
+    for (run_index, run) in entries.runs.iter().enumerate().rev().take(MAX_RUNS) {
+        if run_index == 0 && replayed == Replayed::FirstRun {
             break;
         }
+
         let mut positions = run.positions.as_slice();
         let (first, last) =
             (entries.index(positions[0]), entries.index(positions[positions.len() - 1]));
         let stored =
             stored.filter(|it| it.index >= first.saturating_sub(1) && !run.precedes_forced_start);
         if stored.is_some_and(|stored| stored.index > last) {
-            // The db may have applied other entries in place of those that are possibly uncommitted.
-            let is_committed = |at: &usize| entries.commitment[*at] == Commitment::Committed;
+            // The db may have applied other entries in place of those that are possibly
+            // uncommitted.
+            let is_committed =
+                |position: &usize| entries.commitment[*position] == Commitment::Committed;
             positions = &positions[..positions.partition_point(is_committed)];
         }
-        let begins_empty = number == 0 && replayed == Replayed::Partly;
-        let mut task =
-            Task { entries, positions, stored, begins_empty, assumption, later, progress };
+
+        let begins_empty = run_index == 0 && replayed == Replayed::Partly;
+        let mut inference = RunInference {
+            entries,
+            positions,
+            stored,
+            begins_empty,
+            assumption,
+            later_bound,
+            progress,
+        };
         let trust;
-        (trust, later) = task.run(proofs)?;
+        (trust, later_bound) = inference.run(proofs)?;
         contradicts_db |=
             trust != Trust::Everything && stored.is_some_and(|it| it.revisions.is_some());
     }
     Ok(contradicts_db)
 }
 
-impl<'a> Task<'_, 'a> {
-    /// Returns how far the db could be trusted, and the revision before the run.
+impl<'a> RunInference<'_, 'a> {
+    /// Tries the [`ATTEMPTS`] until one has no contradiction, and adds its results to `proofs`.
+    /// Returns how far the db could be trusted, and a lower bound for the revision before the run.
     fn run(&mut self, proofs: &mut Proofs<'a>) -> Result<(Trust, Option<LowerBound>), Interrupted> {
-        let Some(mut model) = self.model() else { return Ok((Trust::Everything, None)) };
+        let Some(mut model) = self.build_model() else { return Ok((Trust::Everything, None)) };
         let mut history = match self.stored {
             Some(stored) => History::read(stored, &model, self.progress)?,
             None => History::default(),
         };
         let puts = Puts::of(&model, &history);
+
         for (trust, may_assume) in ATTEMPTS {
             match trust {
                 _ if may_assume && self.assumption == Assumption::Forbidden => continue,
                 Trust::Everything if history.complete.is_none() => continue,
                 Trust::Everything => {}
                 Trust::MatchingRecords => {
-                    // A record need not be the last one of its key in its revision, if the others can be lost.
+                    // A record need not be the last one of its key in its revision, if the others
+                    // can be lost.
                     let is_written_twice = model.keys_written_twice();
                     history.distrust(|it| {
                         !is_written_twice[it.key]
-                            && puts.anchor(it).is_some_and(|it| !it.equal.is_empty())
+                            && puts.anchor(it).is_some_and(|it| !it.same_content.is_empty())
                     });
                     if history.versions().is_empty() {
                         continue;
                     }
                 }
                 Trust::Nothing => {
-                    (history, self.stored, self.later) = (History::default(), None, None)
+                    (history, self.stored, self.later_bound) = (History::default(), None, None)
                 }
             }
+
             let mut solver = Solver::new(&mut model, &history);
             let solved = self.solve(&mut solver, &puts, may_assume);
             self.progress.go_on()?;
@@ -134,14 +151,16 @@ impl<'a> Task<'_, 'a> {
                 let index = self.entries.index(self.positions[0]).saturating_sub(1);
                 return Ok((trust, Some(LowerBound { index, revision: solver.revisions[0].low })));
             }
-            let Some(fresh) = self.model() else { break };
+
+            // The failed attempt has narrowed the model, so the next one needs a new model.
+            let Some(fresh) = self.build_model() else { break };
             model = fresh;
         }
         Ok((Trust::Nothing, None))
     }
 
     /// Builds the model. If it would be too large, the run is shortened to its newer entries.
-    fn model(&mut self) -> Option<Model<'a>> {
+    fn build_model(&mut self) -> Option<Model<'a>> {
         while !self.positions.is_empty() {
             let model = Model::of(self.entries, self.positions, self.stored.map(|it| it.index));
             if model.is_some() {
@@ -153,6 +172,7 @@ impl<'a> Task<'_, 'a> {
         None
     }
 
+    /// Enters what is known into `solver`, and narrows the model as far as possible.
     fn solve(
         &self,
         solver: &mut Solver<'_, 'a>,
@@ -161,22 +181,24 @@ impl<'a> Task<'_, 'a> {
     ) -> Result<(), Contradiction> {
         self.add_known_states(solver)?;
         if let Some(report) = self.stored.and_then(|stored| stored.report) {
-            follow_replay(solver, self.entries, report)?;
+            apply_replay_refusals(solver, self.entries, report)?;
         }
+
         let mut admission = Admission::new(solver.model, self.entries, self.stored);
         let mut anchors = puts.anchors(solver.history);
         if may_assume {
-            // An early bound saves passes. Once more failures are known, an earlier row may match too.
+            // An early bound saves passes. Once more failures are known, an earlier streak may
+            // match too.
             admission.apply(solver)?;
-            solver.count_revisions()?;
-            solver.assume_first_row(&anchors)?;
+            solver.propagate_revisions()?;
+            solver.assume_first_streak(&anchors)?;
         }
-        solver.settle(&mut admission, &mut anchors, self.progress)?;
+        solver.propagate(&mut admission, &mut anchors, self.progress)?;
         if may_assume {
-            solver.assume_first_row(&anchors)?;
-            solver.settle(&mut admission, &mut anchors, self.progress)?;
-            solver.assume_later_rows(&anchors)?;
-            solver.settle(&mut admission, &mut anchors, self.progress)?;
+            solver.assume_first_streak(&anchors)?;
+            solver.propagate(&mut admission, &mut anchors, self.progress)?;
+            solver.assume_later_streaks(&anchors)?;
+            solver.propagate(&mut admission, &mut anchors, self.progress)?;
         }
         Ok(())
     }
@@ -195,11 +217,13 @@ impl<'a> Task<'_, 'a> {
             Some(complete) => Span::exactly(complete.current),
             None => Span::at_least(newest.unwrap_or(1)),
         };
+
         let Some(steps_in_db) = solver.model.steps_in_db else {
-            // Each of the missing entries has created at most one revision.
+            // The db's last entry is outside the run. Each of the missing entries has created at
+            // most one revision.
             let (last, end) = (self.entries.index(*last), solver.model.steps.len());
-            let of_db = LowerBound { index: stored.index, revision: revision.low };
-            for bound in [of_db].into_iter().chain(self.later) {
+            let db_bound = LowerBound { index: stored.index, revision: revision.low };
+            for bound in [db_bound].into_iter().chain(self.later_bound) {
                 let missing = bound.index.checked_sub(last).and_then(|it| i64::try_from(it).ok());
                 let low = missing.map_or(1, |missing| bound.revision.saturating_sub(missing));
                 solver.narrow_revision(end, Span::at_least(low))?;
@@ -210,6 +234,7 @@ impl<'a> Task<'_, 'a> {
                 Ok(())
             };
         };
+
         solver.narrow_revision(steps_in_db, revision)?;
         for (key, state) in std::mem::take(&mut solver.model.states_in_db).into_iter().enumerate() {
             if let Some(stored) = history.state_at(key, revision) {
@@ -219,7 +244,8 @@ impl<'a> Task<'_, 'a> {
         Ok(())
     }
 
-    /// Whether the entry `index` was applied to the db in memory, although the server that answered it may have refused it.
+    /// Whether the entry `index` was applied to the db in memory, although the server that answered
+    /// it may have refused it.
     fn servers_disagree_on(&self, index: u64) -> bool {
         self.stored.and_then(|stored| stored.report).is_some_and(|report| {
             report

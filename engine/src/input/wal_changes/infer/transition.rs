@@ -24,28 +24,29 @@ pub(super) struct Transition<'a> {
 
 /// What a path does to a key.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Plan<'a> {
+pub(super) enum KeyPlan<'a> {
     Nothing,
     One(Change<'a>),
     /// Several changes, or one that may not happen. These are not followed.
     Anything,
 }
 
-/// Fills `plans` with what `path` does to each of `touches` keys. Returns whether the path certainly has a put.
-pub(super) fn plan<'a>(
+/// Fills `plans` with what `path` does to each of `touch_count` keys. Returns whether the path
+/// certainly has a put.
+pub(super) fn plan_path<'a>(
     actions: &[Action<'a>],
     path: PathSet,
-    touches: usize,
-    plans: &mut Vec<Plan<'a>>,
+    touch_count: usize,
+    plans: &mut Vec<KeyPlan<'a>>,
 ) -> bool {
     plans.clear();
-    plans.resize(touches, Plan::Nothing);
+    plans.resize(touch_count, KeyPlan::Nothing);
     let mut has_put = false;
     for action in actions.iter().filter(|action| action.paths & path != 0) {
         has_put |= action.is_certain && matches!(action.change, Change::Put { .. });
         plans[action.touch] = match plans[action.touch] {
-            Plan::Nothing if action.is_certain => Plan::One(action.change),
-            _ => Plan::Anything,
+            KeyPlan::Nothing if action.is_certain => KeyPlan::One(action.change),
+            _ => KeyPlan::Anything,
         };
     }
     has_put
@@ -79,6 +80,8 @@ impl<'a> Transition<'a> {
                     self.keys[touch].before = self.keys[touch].before.assuming(test, true)?;
                 }
             } else if txn[0].failure & path != 0 && txn.iter().all(|test| test.on.is_some()) {
+                // At least one comparison is false. A state can only be narrowed if just one can
+                // be.
                 let mut may_be_false = txn.iter().filter_map(|test| {
                     let (touch, test) = test.on?;
                     Some((touch, self.keys[touch].before.assuming(test, false)?))
@@ -92,62 +95,68 @@ impl<'a> Transition<'a> {
         Some(())
     }
 
-    /// Keeps the states in which the step changes nothing: it has no `plans`, or they find nothing to delete.
-    pub fn without_revision(&mut self, plans: &[Plan<'a>]) -> Option<()> {
+    /// Keeps the states in which the step changes nothing: it has no `plans`, or they find nothing
+    /// to delete.
+    pub fn without_revision(&mut self, plans: &[KeyPlan<'a>]) -> Option<()> {
         self.before = self.before.intersect(self.after)?;
         self.after = self.before;
         for (touch, key) in self.keys.iter_mut().enumerate() {
             *key = match plans.get(touch) {
-                Some(Plan::One(change)) => key.spared(*change)?,
+                Some(KeyPlan::One(change)) => key.not_deleted(*change)?,
                 _ => key.unchanged()?,
             };
         }
         self.relate_keys_to_revisions()
     }
 
-    /// Keeps the states in which `plans` create a revision. `may_delete_others` is whether keys without a plan may do that.
-    pub fn with_revision(&mut self, plans: &[Plan<'a>], may_delete_others: bool) -> Option<()> {
-        self.count_one_revision()?;
-        let is_cause =
-            |plan: &Plan<'_>| matches!(plan, Plan::Anything | Plan::One(Change::Put { .. }));
-        let has_other_cause = may_delete_others || plans.iter().any(is_cause);
-        let can_delete = |(key, plan): &(&KeyChange<'a>, &Plan<'a>)| matches!(plan, Plan::One(change) if key.deleted(*change).is_some());
+    /// Keeps the states in which `plans` create a revision. `may_delete_others` is whether keys
+    /// without a plan may do that.
+    pub fn with_revision(&mut self, plans: &[KeyPlan<'a>], may_delete_others: bool) -> Option<()> {
+        self.require_one_revision()?;
+        let may_write = |plan: &KeyPlan<'_>| {
+            matches!(plan, KeyPlan::Anything | KeyPlan::One(Change::Put { .. }))
+        };
+        let has_other_cause = may_delete_others || plans.iter().any(may_write);
+        let can_delete = |(key, plan): &(&KeyChange<'a>, &KeyPlan<'a>)| matches!(plan, KeyPlan::One(change) if key.deleted(*change).is_some());
         let deletable = self.keys.iter().zip(plans).filter(can_delete).count();
         if !has_other_cause && deletable == 0 {
             return None;
         }
+
         for (key, plan) in self.keys.iter_mut().zip(plans) {
             *key = match *plan {
-                Plan::Nothing => key.unchanged()?,
-                Plan::Anything => *key,
-                Plan::One(Change::Put { value, lease }) => {
+                KeyPlan::Nothing => key.unchanged()?,
+                KeyPlan::Anything => *key,
+                KeyPlan::One(Change::Put { value, lease }) => {
                     let put = key.put(value, lease, self.after)?;
                     self.after = self.after.intersect(put.after.fields?.mod_revision)?;
                     put
                 }
-                Plan::One(change) => match key.deleted(change) {
+                KeyPlan::One(change) => match key.deleted(change) {
                     Some(deleted) if !has_other_cause && deletable == 1 => deleted,
-                    deleted => either(deleted, key.spared(change))?,
+                    deleted => union_of(deleted, key.not_deleted(change))?,
                 },
             };
         }
-        self.count_one_revision()?;
+
+        self.require_one_revision()?;
         self.relate_keys_to_revisions()?;
-        self.count_one_revision()
+        self.require_one_revision()
     }
 
-    fn count_one_revision(&mut self) -> Option<()> {
+    /// Narrows the revisions before and after the step so that they differ by exactly one.
+    fn require_one_revision(&mut self) -> Option<()> {
         self.before = self.before.intersect(self.after.plus(-1))?;
         self.after = self.after.intersect(self.before.plus(1))?;
         Some(())
     }
 
-    /// No key is newer than the store.
+    /// Narrows the keys and the revisions by the rule that no key is newer than the store.
     fn relate_keys_to_revisions(&mut self) -> Option<()> {
         for key in &mut self.keys {
-            key.before = key.before.written_by(self.before.high)?;
-            key.after = key.after.written_by(self.after.high)?;
-            if let Some(fields) = key.before.certain() {
+            key.before = key.before.written_up_to(self.before.high)?;
+            key.after = key.after.written_up_to(self.after.high)?;
+            if let Some(fields) = key.before.existing_fields() {
                 self.before = self.before.intersect(Span::at_least(fields.mod_revision.low))?;
             }
         }
@@ -178,7 +187,7 @@ impl<'a> KeyChange<'a> {
     }
 
     /// The cases in which `change` finds nothing to delete.
-    fn spared(&self, change: Change<'_>) -> Option<Self> {
+    fn not_deleted(&self, change: Change<'_>) -> Option<Self> {
         let both = self.before.intersect(&self.after)?;
         let fields = match change {
             Change::Delete => None,
@@ -189,10 +198,12 @@ impl<'a> KeyChange<'a> {
         Some(Self { before: both, after: both })
     }
 
-    /// The cases in which a put writes the key at one of `revisions`. `None` keeps the old value or lease.
+    /// The cases in which a put creates or updates the key at one of `revisions`. A `value` or
+    /// `lease` of `None` keeps the old one.
     fn put(&self, value: Option<&'a [u8]>, lease: Option<i64>, revisions: Span) -> Option<Self> {
         let written = Fields { mod_revision: revisions, value, lease, ..Fields::ANY };
         let written = written.intersect(self.after.fields.as_ref()?)?;
+
         let created = || {
             if !self.before.may_be_absent || value.is_none() || lease.is_none() {
                 return None;
@@ -203,8 +214,9 @@ impl<'a> KeyChange<'a> {
                 Fields { mod_revision: revision, create_revision: revision, version, ..written };
             Some(Self { before: KeyState::ABSENT, after: KeyState::present(new) })
         };
+
         let updated = || {
-            let old = self.before.fields?.written_by(written.mod_revision.plus(-1).high)?;
+            let old = self.before.fields?.written_up_to(written.mod_revision.plus(-1).high)?;
             let old = old.intersect(&Fields {
                 create_revision: written.create_revision,
                 version: written.version.plus(-1),
@@ -221,21 +233,24 @@ impl<'a> KeyChange<'a> {
             })?;
             Some(Self { before: KeyState::present(old), after: KeyState::present(new) })
         };
-        either(created(), updated())
+
+        union_of(created(), updated())
     }
 
-    /// The cases in which a lease from before the run may have deleted the key, if it was written up to `revision`.
-    pub fn maybe_expired(&self, revision: i64) -> Option<Self> {
+    /// The cases in which a lease from before the run may have deleted the key, if it was written
+    /// up to `revision`.
+    pub fn possibly_expired(&self, revision: i64) -> Option<Self> {
         let leased = self.before.fields.filter(|fields| fields.lease != Some(0));
-        let old = leased.and_then(|fields| fields.written_by(revision));
+        let old = leased.and_then(|fields| fields.written_up_to(revision));
         let expired = old.and_then(|old| {
             Self { before: KeyState::present(old), after: self.after }.deleted(Change::Delete)
         });
-        either(self.unchanged(), expired)
+        union_of(self.unchanged(), expired)
     }
 }
 
-fn either<'a>(one: Option<KeyChange<'a>>, other: Option<KeyChange<'a>>) -> Option<KeyChange<'a>> {
+/// Returns the union of two sets of cases, where `None` is the empty set.
+fn union_of<'a>(one: Option<KeyChange<'a>>, other: Option<KeyChange<'a>>) -> Option<KeyChange<'a>> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.union(&other)),
         (one, other) => one.or(other),
