@@ -1,22 +1,22 @@
 //! Records that were next to each other in the older tree.
 
-use super::{followed::Followed, record::revision};
+use super::{followed::WalkedTree, record::revision};
 use crate::{
     formats::bolt::{PageId, salvage::Pages},
     keyspace::schema::RecordKey,
 };
 
-/// The last record of a leaf in the older tree and the first record of the next leaf, for all neighbours that the newest
-/// tree does not share.
+/// The last record of a leaf in the older tree and the first record of the next leaf, for all
+/// neighbours that the newest tree does not share.
 #[derive(Debug, Default)]
-pub(super) struct Adjacent(Vec<(RecordKey, RecordKey)>);
+pub(super) struct AdjacentPairs(Vec<(RecordKey, RecordKey)>);
 
-impl Adjacent {
+impl AdjacentPairs {
     /// Collects the pairs from the leaves of `older` that have no gap between them.
     pub(super) fn of(
         pages: &Pages<'_>,
-        older: Option<&Followed<'_>>,
-        base: Option<&Followed<'_>>,
+        older: Option<&WalkedTree<'_>>,
+        main_tree: Option<&WalkedTree<'_>>,
     ) -> Self {
         let Some(older) = older else { return Self::default() };
         let tree = &older.keys.tree;
@@ -25,15 +25,18 @@ impl Adjacent {
             let (first, last) = leaf.ends()?;
             Some((revision(first)?, revision(last)?))
         };
-        let gap_before = |at: usize| tree.gaps.binary_search_by_key(&at, |gap| gap.at).is_ok();
-        let shared = |page: PageId| base.is_some_and(|base| base.reached.contains(page));
+        let has_gap_before =
+            |index: usize| tree.gaps.binary_search_by_key(&index, |gap| gap.at).is_ok();
+        let is_shared =
+            |page: PageId| main_tree.is_some_and(|main_tree| main_tree.reached.contains(page));
+
         let mut pairs = Vec::new();
-        for (at, pair) in tree.leaves.windows(2).enumerate() {
-            let [before, behind] = *pair else { continue };
-            if shared(before) && shared(behind) || gap_before(at + 1) {
+        for (index, pair) in tree.leaves.windows(2).enumerate() {
+            let [before, after] = *pair else { continue };
+            if is_shared(before) && is_shared(after) || has_gap_before(index + 1) {
                 continue;
             }
-            if let (Some((_, last)), Some((first, _))) = (ends(before), ends(behind)) {
+            if let (Some((_, last)), Some((first, _))) = (ends(before), ends(after)) {
                 pairs.push((last, first));
             }
         }
@@ -41,8 +44,8 @@ impl Adjacent {
         Self(pairs)
     }
 
-    /// Returns whether `behind` directly followed `before`.
-    pub(super) fn contains(&self, before: RecordKey, behind: RecordKey) -> bool {
-        self.0.binary_search(&(before, behind)).is_ok()
+    /// Returns whether `after` directly followed `before`.
+    pub(super) fn contains(&self, before: RecordKey, after: RecordKey) -> bool {
+        self.0.binary_search(&(before, after)).is_ok()
     }
 }

@@ -1,11 +1,12 @@
-//! Collects the buckets other than `key` from the tree, the older tree, and leaves that no tree reaches.
+//! Collects the buckets other than `key` from the tree, the older tree, and leaves that no tree
+//! reaches.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     report::{BucketFrom, BucketReport},
-    root::{Named, Root},
-    small::fits,
+    root::{ListedBucket, Root},
+    small::fits_bucket,
 };
 use crate::{
     base::collections::CollectTree,
@@ -24,13 +25,16 @@ pub(super) struct SmallBucket<'a> {
     pub(super) from: BucketFrom,
     pub(super) gaps: Vec<Gap<'a>>,
     /// Whether a leaf has a damaged record.
-    pub(super) has_misfits: bool,
+    pub(super) has_damaged_records: bool,
 }
 
-/// Returns the names of all buckets other than `key`: etcd's own, and those in `named`, which a root lists.
-pub(super) fn names(named: &BTreeMap<Vec<u8>, Named<'_>>) -> BTreeSet<Vec<u8>> {
+/// Returns the names of all buckets other than `key`: etcd's own, and those in `listed`, which a
+/// root lists.
+pub(super) fn small_bucket_names(
+    listed: &BTreeMap<Vec<u8>, ListedBucket<'_>>,
+) -> BTreeSet<Vec<u8>> {
     let known = bucket::ALL.iter().map(|name| name.as_bytes().to_vec());
-    let mut names: BTreeSet<_> = known.chain(named.keys().cloned()).collect_set();
+    let mut names: BTreeSet<_> = known.chain(listed.keys().cloned()).collect_set();
     names.remove(bucket::KEY.as_bytes());
     names
 }
@@ -45,14 +49,14 @@ impl<'a> SmallBucket<'a> {
     ) -> Result<Self, Interrupted> {
         let mut bucket = Self::default();
         let leaves: Vec<Found<'a>> = match root.buckets.get(name) {
-            Some(Named::Inline(leaf)) => vec![*leaf],
-            Some(Named::Tree(page)) => {
+            Some(ListedBucket::Inline(leaf)) => vec![*leaf],
+            Some(ListedBucket::Tree(page)) => {
                 let tree = follow(*page)?;
                 bucket.gaps = tree.gaps;
                 let leaf = |page| pages.leaf(page, root.high_water_mark);
                 tree.leaves.into_iter().filter_map(leaf).collect()
             }
-            Some(Named::Damaged) => return Ok(bucket),
+            Some(ListedBucket::Damaged) => return Ok(bucket),
             None => {
                 // An intact root that does not list the bucket proves that there was none.
                 bucket.from = if root.is_whole() { BucketFrom::Tree } else { BucketFrom::Lost };
@@ -62,20 +66,20 @@ impl<'a> SmallBucket<'a> {
 
         for piece in leaves.into_iter().flat_map(Found::pieces) {
             match piece {
-                Piece::Whole(item) if fits(name, &item) => {
+                Piece::Whole(item) if fits_bucket(name, &item) => {
                     bucket.records.insert(item.key.to_vec(), item.value.to_vec());
                 }
-                _ => bucket.has_misfits = true,
+                _ => bucket.has_damaged_records = true,
             }
         }
-        let whole = bucket.gaps.is_empty() && !bucket.has_misfits;
-        bucket.from = if whole { BucketFrom::Tree } else { BucketFrom::PartOfTree };
+        let is_whole = bucket.gaps.is_empty() && !bucket.has_damaged_records;
+        bucket.from = if is_whole { BucketFrom::Tree } else { BucketFrom::PartOfTree };
         Ok(bucket)
     }
 
-    /// Adds the records that are missing here but present in `older`, which is the same bucket in the older tree, or
-    /// in `loose` leaves.
-    fn filled(self, older: Option<&Self>, loose: Option<&Records>) -> (Records, BucketFrom) {
+    /// Adds the records that are missing here but present in `older`, which is the same bucket in
+    /// the older tree, or in `loose` leaves.
+    fn fill_gaps(self, older: Option<&Self>, loose: Option<&Records>) -> (Records, BucketFrom) {
         let Self { mut records, from, .. } = self;
         if from == BucketFrom::Tree {
             return (records, from);
@@ -87,6 +91,7 @@ impl<'a> SmallBucket<'a> {
                 BucketFrom::OlderTree,
             );
         }
+
         let Some(loose) = loose else { return (records, from) };
         let from = match records.is_empty() {
             true => BucketFrom::Content,
@@ -99,24 +104,25 @@ impl<'a> SmallBucket<'a> {
     }
 }
 
-/// Assembles all buckets other than `key`, in name order, and a report about each. Starts with `own`, the buckets
-/// from the tree, and fills their gaps from the `older` tree and `loose` leaves.
-pub(super) fn assemble(
+/// Assembles all buckets other than `key`, in name order, and a report about each. Starts with
+/// `own`, the buckets from the tree, and fills their gaps from the `older` tree and `loose` leaves.
+pub(super) fn assemble_buckets(
     mut own: BTreeMap<Vec<u8>, SmallBucket<'_>>,
     older: Option<&BTreeMap<Vec<u8>, SmallBucket<'_>>>,
     loose: &BTreeMap<&'static str, Records>,
 ) -> (BTreeMap<Vec<u8>, Records>, Vec<BucketReport>) {
-    for name in names(&BTreeMap::new()) {
+    for name in small_bucket_names(&BTreeMap::new()) {
         own.entry(name).or_default();
     }
+
     let mut buckets = BTreeMap::new();
     let mut reports = Vec::new();
-    for (bytes, bucket) in own {
-        let name = String::from_utf8_lossy(&bytes).into_owned();
-        let older = older.and_then(|older| older.get(&bytes));
-        let (records, from) = bucket.filled(older, loose.get(name.as_str()));
+    for (raw_name, bucket) in own {
+        let name = String::from_utf8_lossy(&raw_name).into_owned();
+        let older = older.and_then(|older| older.get(&raw_name));
+        let (records, from) = bucket.fill_gaps(older, loose.get(name.as_str()));
         reports.push(BucketReport { name, from, records: records.len() as u64 });
-        buckets.insert(bytes, records);
+        buckets.insert(raw_name, records);
     }
     (buckets, reports)
 }

@@ -1,13 +1,14 @@
-//! What a root says about its commit: the raft index, the compaction, and the buckets other than `key`.
+//! What a root says about its commit: the raft index, the compaction, and the buckets other than
+//! `key`.
 
 use std::collections::BTreeMap;
 
 use super::{
-    buckets::{SmallBucket, names},
+    buckets::{SmallBucket, small_bucket_names},
     plan::compaction_mark,
-    record::HIGHEST,
+    record::MAX_PLAUSIBLE,
     report::BucketFrom,
-    root::{Named, Root},
+    root::{ListedBucket, Root},
 };
 use crate::{
     base::collections::CollectTree,
@@ -17,23 +18,25 @@ use crate::{
     keyspace::schema::{bucket, meta},
 };
 
-/// How far some pages were compacted; 0 if they were not.
+/// What is known about how far some pages were compacted. A revision is 0 if there was no
+/// compaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CompactionBounds {
     /// A compaction to this revision had finished.
     pub finished_revision: i64,
-    /// One to this revision had begun.
+    /// A compaction to this revision had begun.
     pub min_scheduled_revision: i64,
-    /// None had gone further; `None` if that is unknown.
+    /// No compaction had gone beyond this revision; `None` if that is unknown.
     pub scheduled_revision_upper_bound: Option<i64>,
 }
 
 impl CompactionBounds {
-    pub(super) fn at_most(scheduled: Option<i64>) -> Self {
+    /// Returns the bounds of pages for which only an upper limit may be known.
+    pub(super) fn at_most(scheduled_compaction: Option<i64>) -> Self {
         Self {
             finished_revision: 0,
             min_scheduled_revision: 0,
-            scheduled_revision_upper_bound: scheduled,
+            scheduled_revision_upper_bound: scheduled_compaction,
         }
     }
 }
@@ -46,12 +49,14 @@ pub(crate) struct SalvagedBucket {
     pub lost_key_ranges: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
+/// A bbolt commit, as its root describes it.
 #[derive(Clone, Debug)]
 pub(crate) struct SalvagedCommit {
+    /// The consistent index.
     pub index: u64,
-    /// From etcd 3.5 on.
+    /// The raft term, which etcd stores from 3.5 on.
     pub term: Option<u64>,
-    /// `None` if the end of its tree is lost.
+    /// The revision of the store; `None` if the end of its tree is lost.
     pub revision: Option<i64>,
     pub compaction: CompactionBounds,
     pub non_key_buckets: BTreeMap<Vec<u8>, SalvagedBucket>,
@@ -60,56 +65,63 @@ pub(crate) struct SalvagedCommit {
 }
 
 impl SalvagedCommit {
-    /// Returns `None` if the bucket `meta` is damaged.
+    /// Describes the commit of `root`, whose buckets other than `key` are `small`. Returns `None`
+    /// if the bucket `meta` is damaged or has no plausible consistent index.
     pub(super) fn of(root: &Root<'_>, small: &BTreeMap<Vec<u8>, SmallBucket<'_>>) -> Option<Self> {
         let settings =
             small.get(bucket::META.as_bytes()).filter(|it| it.from == BucketFrom::Tree)?;
         let number = |name: &str| Raw::new(settings.records.get(name.as_bytes())?).u64_be(0);
         let mark = |name| compaction_mark(&settings.records, name).unwrap_or(0);
         let finished = mark(meta::FINISHED_COMPACT);
-        let least = finished.max(mark(meta::SCHEDULED_COMPACT));
+        let min_scheduled = finished.max(mark(meta::SCHEDULED_COMPACT));
+
         let is_listed = |name: &&str| root.buckets.contains_key(name.as_bytes());
         let is_intact = root.is_whole() && bucket::ALL.iter().all(is_listed);
-        let table = |(name, read): (&Vec<u8>, &SmallBucket<'_>)| {
-            // A lost sector that has changed the end of an inline bucket has taken the next name too.
+        let salvage_bucket = |(name, small_bucket): (&Vec<u8>, &SmallBucket<'_>)| {
+            // A lost sector that has changed the end of an inline bucket has taken the next name
+            // too.
             let mut names = bucket::ALL.iter().skip_while(|it| it.as_bytes() != name).peekable();
             if !is_intact {
                 names.peek()?;
             }
-            let is_bounded = names.take(2).all(is_listed) && read.from != BucketFrom::Lost;
-            let gaps = read.gaps.iter().map(|gap| (gap.from.to_vec(), gap.to.map(<[u8]>::to_vec)));
-            let gaps = match is_bounded && !read.has_misfits {
+            let is_bounded = names.take(2).all(is_listed) && small_bucket.from != BucketFrom::Lost;
+            let gaps =
+                small_bucket.gaps.iter().map(|gap| (gap.from.to_vec(), gap.to.map(<[u8]>::to_vec)));
+            let gaps = match is_bounded && !small_bucket.has_damaged_records {
                 true => gaps.collect(),
                 false => vec![(Vec::new(), None)],
             };
             Some((
                 name.clone(),
-                SalvagedBucket { records: read.records.clone(), lost_key_ranges: gaps },
+                SalvagedBucket { records: small_bucket.records.clone(), lost_key_ranges: gaps },
             ))
         };
+
         Some(Self {
-            index: number(meta::CONSISTENT_INDEX)
-                .filter(|index| (1..HIGHEST.unsigned_abs()).contains(index) && least < HIGHEST)?,
+            index: number(meta::CONSISTENT_INDEX).filter(|index| {
+                (1..MAX_PLAUSIBLE.unsigned_abs()).contains(index) && min_scheduled < MAX_PLAUSIBLE
+            })?,
             term: number(meta::TERM).filter(|term| *term > 0),
             revision: None,
             compaction: CompactionBounds {
                 finished_revision: finished,
-                min_scheduled_revision: least,
-                scheduled_revision_upper_bound: Some(least),
+                min_scheduled_revision: min_scheduled,
+                scheduled_revision_upper_bound: Some(min_scheduled),
             },
-            non_key_buckets: small.iter().filter_map(table).collect_map(),
+            non_key_buckets: small.iter().filter_map(salvage_bucket).collect_map(),
             has_freed_root: false,
         })
     }
 
-    /// Only the inline buckets of a free root count: later commits may have used the pages of the others.
+    /// Like [`SalvagedCommit::of`], for a root on a free page. Only its inline buckets count,
+    /// because later commits may have used the pages of the others.
     pub(super) fn of_free_root<'a>(
         pages: &Pages<'a>,
         root: &Root<'a>,
     ) -> Result<Option<Self>, Interrupted> {
         let mut small = BTreeMap::new();
-        for name in names(&root.buckets) {
-            if matches!(root.buckets.get(&name), Some(Named::Inline(_))) {
+        for name in small_bucket_names(&root.buckets) {
+            if matches!(root.buckets.get(&name), Some(ListedBucket::Inline(_))) {
                 let read = SmallBucket::read(pages, root, &name, &|_| Ok(Tree::default()))?;
                 small.insert(name, read);
             }

@@ -26,29 +26,30 @@ pub struct Doubtful {
 }
 
 /// Tells whether a key belongs to a set.
-type Keys<'k> = &'k dyn Fn(&[u8]) -> bool;
+type KeyFilter<'k> = &'k dyn Fn(&[u8]) -> bool;
 
-/// Returns the doubtful keys in key order. `index` must be that of the db which `report` describes. If the WAL was
-/// applied to an incomplete db, everything that it wrote is doubtful too, and so is every key that it may have had to
-/// change, for which `replayed` returns true.
+/// Returns the doubtful keys in key order. `index` must be that of the db which `report` describes.
+/// If the WAL was applied to an incomplete db, everything that it wrote is doubtful too, and so is
+/// every key that it may have had to change, for which `replayed` returns true.
 ///
 /// # Errors
 /// If a page or record is damaged.
 pub fn doubtful(
     index: &KeyIndex<'_>,
     report: &Report,
-    replayed: Option<Keys<'_>>,
+    replayed: Option<KeyFilter<'_>>,
 ) -> Result<Vec<Doubtful>, mvcc::Error> {
     let mut found = Vec::new();
     if report.keys.runs.is_empty() && report.keys.lost_below().is_none() && replayed.is_none() {
         return Ok(found);
     }
+
     index.for_each_live(|record| {
         let RecordKey { revision, .. } = record.key;
         let is_new = replayed.is_some() && revision.main > report.revision;
-        let is_named = || replayed.is_some_and(|names| names(record.kv.key));
+        let may_be_changed = || replayed.is_some_and(|filter| filter(record.kv.key));
         let doubt = if is_new { Some(Doubt::Replayed) } else { report.keys.doubt(record.key) };
-        if let Some(doubt) = doubt.or_else(|| is_named().then_some(Doubt::Replayed)) {
+        if let Some(doubt) = doubt.or_else(|| may_be_changed().then_some(Doubt::Replayed)) {
             found.push(Doubtful { key: record.kv.key.into(), revision, doubt });
         }
     })?;

@@ -16,6 +16,7 @@ use crate::{
     },
 };
 
+/// The revision of the first write, because an empty store is at revision 1.
 const FIRST_WRITE: i64 = 2;
 
 impl SalvagedContents<'_> {
@@ -44,6 +45,8 @@ impl SalvagedContents<'_> {
         }
     }
 
+    /// Rebuilds the gapless ranges so that they end at each gap that `record` lists. A record
+    /// within a gap gets a range of its own, and unverified records only count as carved.
     fn split_ranges_at_gaps(&mut self, record: &SalvageRecord, compaction: CompactionBounds) {
         let mut records = std::mem::take(&mut self.records);
         // A later record is that of a revision bump.
@@ -71,22 +74,24 @@ impl SalvagedContents<'_> {
 
             // The last range may be empty. It still shows where the history ends.
             let is_before_gap = before(*gap.start());
-            self.begin(start_of_revision(first_complete.min(*gap.start())), compaction);
+            self.open_range_at(start_of_revision(first_complete.min(*gap.start())), compaction);
             while let Some(complete) = records.next_if(|it| is_before_gap(it.revision())) {
-                self.push(complete, compaction);
+                self.push_record(complete, compaction);
             }
-            self.close(Some(start_of_revision(*gap.start())));
+            self.close_range(Some(start_of_revision(*gap.start())));
 
             first_complete = gap.end().saturating_add(1).min(end);
             let is_in_gap = before(first_complete);
             while let Some(isolated) = records.next_if(|it| is_in_gap(it.revision())) {
-                self.push(isolated, compaction);
-                self.close(None);
+                self.push_record(isolated, compaction);
+                self.close_range(None);
             }
         }
     }
 }
 
+/// Gives `commit` the raft index, term, revision and incomplete buckets that `record` describes,
+/// and removes that record from its bucket `meta`.
 fn reset_to_salvaged_state(commit: &mut SalvagedCommit, record: &SalvageRecord) {
     commit.index = record.consistent_index.unwrap_or(commit.index);
     commit.term = record.term;

@@ -5,7 +5,7 @@ use crate::{
     formats::{bolt, bolt::write::WriteError},
 };
 
-/// Why nothing was salvaged.
+/// The reason why nothing was salvaged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -1,13 +1,14 @@
 //! Determines what became of a carved record, and how well that is known.
 //!
-//! In a damaged file, a record outside the tree may be live. So the state never follows from the place of a record. It
-//! follows from the newest record of its key that a salvage would save, with the proofs of the salvage.
+//! In a damaged file, a record outside the tree may be live. So the state never follows from the
+//! place of a record. It follows from the newest record of its key that a salvage would save, with
+//! the proofs of the salvage.
 
 use hashbrown::HashMap;
 
 use super::{
     Carved, Certainty, Error, Options, Plan, Survey,
-    intact::{Intact, intact},
+    intact::{IntactHistory, read_if_intact},
     merge::{Merged, merge},
     record::{END, has_hole, stored_key},
 };
@@ -17,20 +18,20 @@ use crate::{
     keyspace::schema::RecordKey,
 };
 
-/// What became of a record, as of the last commit of the db.
+/// Describes what became of a record, as of the last commit of the db.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It has the current value of its key. Damage has cut it off from the tree.
+    /// The record has the current value of its key. Damage has cut it off from the tree.
     Live,
     /// Its key exists, with a newer record.
     Superseded,
     /// Its key does not exist any more.
     Deleted,
-    /// A compaction removed it, so it is superseded or deleted. Damage hides which.
+    /// A compaction removed the record, so it is superseded or deleted. Damage hides which.
     Compacted,
-    /// It is newer than the last commit of the db. The WAL may have it.
+    /// The record is newer than the last commit of the db. The WAL may have it.
     Uncommitted,
-    /// It may be any of these.
+    /// The record may be in any of the other states.
     Unknown,
 }
 
@@ -48,12 +49,13 @@ impl State {
     }
 }
 
-/// How well a record and its state are known.
+/// Describes how well a record and its state are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
     /// The record comes from an intact leaf, and its state is proven.
     Certain,
-    /// The record does not come from an intact leaf, or lost records may have changed its key again.
+    /// The record does not come from an intact leaf, or lost records may have changed its key
+    /// again.
     Inferred,
     /// The state is unknown.
     Unknown,
@@ -71,20 +73,20 @@ impl Tier {
 }
 
 /// The newest record of each of some keys, if there is one.
-pub(super) type Newest = HashMap<Vec<u8>, Option<RecordKey>>;
+pub(super) type NewestRecords = HashMap<Vec<u8>, Option<RecordKey>>;
 
-/// What a file says about the keys of carved records.
+/// Determines what became of carved records, from the history of their keys in the file.
 #[derive(Debug)]
 pub struct Fates<'a> {
     bytes: &'a [u8],
     /// Whether the tree belongs to the newest commit.
-    confirmed: bool,
+    is_newest_commit: bool,
     /// The history was certainly committed up to this record.
     committed: RecordKey,
     /// The highest revision that a compaction can have reached.
-    scheduled: i64,
+    scheduled_compaction: i64,
     merged: Merged,
-    newest: Newest,
+    newest: NewestRecords,
 }
 
 impl<'a> Fates<'a> {
@@ -98,11 +100,21 @@ impl<'a> Fates<'a> {
         limits: Limits,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let mut newest: Newest = keys.into_iter().map(|key| (key, None)).collect();
-        if let Some(Intact { last, scheduled }) = intact(bytes, &mut newest, limits, progress) {
+        let mut newest: NewestRecords = keys.into_iter().map(|key| (key, None)).collect();
+        if let Some(IntactHistory { last, scheduled_compaction }) =
+            read_if_intact(bytes, &mut newest, limits, progress)
+        {
             let merged = Merged::without_losses(last);
-            return Ok(Self { bytes, confirmed: true, committed: last, scheduled, merged, newest });
+            return Ok(Self {
+                bytes,
+                is_newest_commit: true,
+                committed: last,
+                scheduled_compaction,
+                merged,
+                newest,
+            });
         }
+
         let options = Options { limits, ..Options::default() };
         let sources = Plan::new(Survey::read(bytes, progress)?, options, progress)?.keys;
         progress.begin("keys", bytes.len() as u64);
@@ -114,32 +126,41 @@ impl<'a> Fates<'a> {
             }
             Ok(())
         })?;
-        let (confirmed, scheduled) = (sources.trust.confirmed, sources.trust.scheduled);
-        Ok(Self { bytes, confirmed, committed: sources.committed, scheduled, merged, newest })
+        let (is_newest_commit, scheduled_compaction) =
+            (sources.trust.is_newest_commit, sources.trust.scheduled_compaction);
+        Ok(Self {
+            bytes,
+            is_newest_commit,
+            committed: sources.committed,
+            scheduled_compaction,
+            merged,
+            newest,
+        })
     }
 
-    /// Judges a record that was carved from the same bytes.
+    /// Returns the state of a record that was carved from the same bytes, and how well it is known.
     pub fn of(&self, record: &Carved<'a>) -> (State, Tier) {
         // A hole in the key gives a name that no client wrote, so its absence proves no deletion.
         let has_lost_key = stored_key(record.message).is_some_and(|key| has_hole(self.bytes, key));
-        let is_judged = !record.conflicts && !has_lost_key;
-        let judged = match self.newest.get(&record.key).filter(|_| is_judged) {
+        let can_be_judged = !record.conflicts && !has_lost_key;
+        let judged = match self.newest.get(&record.key).filter(|_| can_be_judged) {
             Some(Some(newest)) if *newest >= record.revision => {
-                self.by_newest(record.revision, *newest)
+                self.state_by_newest(record.revision, *newest)
             }
-            Some(newest) => self.of_absent(record.revision, newest.is_some()),
+            Some(newest) => self.state_if_absent(record.revision, newest.is_some()),
             None => None,
         };
         let Some((state, is_proven)) = judged else { return (State::Unknown, Tier::Unknown) };
+
         let is_intact =
             record.certainty == Certainty::High && !has_hole(self.bytes, record.message);
         // A lost commit may have changed the key.
-        let is_certain = is_proven && is_intact && self.confirmed;
+        let is_certain = is_proven && is_intact && self.is_newest_commit;
         (state, if is_certain { Tier::Certain } else { Tier::Inferred })
     }
 
     /// Returns the state of a record whose key ends with `newest`, and whether it is proven.
-    fn by_newest(&self, record: RecordKey, newest: RecordKey) -> Option<(State, bool)> {
+    fn state_by_newest(&self, record: RecordKey, newest: RecordKey) -> Option<(State, bool)> {
         // If the change was never committed, an older record of the key is still live.
         if newest > self.committed {
             return None;
@@ -158,14 +179,15 @@ impl<'a> Fates<'a> {
         Some((state, is_proven))
     }
 
-    /// Returns the state of a record that is not in the history and has no successor there, and whether it is proven.
-    fn of_absent(&self, record: RecordKey, has_older: bool) -> Option<(State, bool)> {
+    /// Returns the state of a record that is not in the history and has no successor there, and
+    /// whether it is proven.
+    fn state_if_absent(&self, record: RecordKey, has_older: bool) -> Option<(State, bool)> {
         let Merged { losses, last, .. } = &self.merged;
         if self.merged.may_lack(record) {
             return None;
         }
-        if record.revision.main > self.scheduled {
-            let is_newer = self.confirmed && Some(record) > *last;
+        if record.revision.main > self.scheduled_compaction {
+            let is_newer = self.is_newest_commit && Some(record) > *last;
             return is_newer.then_some((State::Uncommitted, true));
         }
         // A compaction keeps the newest record of every key that exists.

@@ -7,42 +7,47 @@ use crate::{
     keyspace::mvcc::{Error, KeyIndex, KeySpace, Record},
 };
 
-/// A higher flaw is worse.
+/// A sign that a sector of a record was lost or overwritten. A later variant is a stronger sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SectorDamageSign {
     None,
-    /// It has a sector of zeros that begin before that sector. A client may have written them.
+    /// The record has a sector of zeros, and the zeros begin before that sector. A client may have
+    /// written them.
     Zeros,
-    /// Other bytes follow it than a server writes.
+    /// The bytes after the record are not those that a server writes.
     Noise,
-    /// Zeros begin exactly with a sector, or no element leads to it.
+    /// Zeros begin exactly at a sector boundary, or no element leads to the record.
     Torn,
 }
 
 impl SectorDamageSign {
-    /// On a page, zeros follow a message: the next revision begins with them, and so does unused space.
+    /// Examines `message`, which is a slice of `file`. If it `is_on_page`, and not in an inline
+    /// bucket, zeros must follow it: the next revision begins with them, and so does unused space.
     pub(super) fn of(file: &[u8], message: &[u8], is_on_page: bool) -> Self {
         let end = offset_of(file, message) as usize + message.len();
-        let next = file.get(end..end.next_multiple_of(SECTOR).min(end + 2)).unwrap_or_default();
+        let following =
+            file.get(end..end.next_multiple_of(SECTOR).min(end + 2)).unwrap_or_default();
         match first_hole(file, without_empty_field(message)) {
-            Some(at) if file.get(at.wrapping_sub(1)) != Some(&0) => Self::Torn,
-            _ if is_on_page && next.iter().any(|byte| *byte != 0) => Self::Noise,
+            Some(offset) if file.get(offset.wrapping_sub(1)) != Some(&0) => Self::Torn,
+            _ if is_on_page && following.iter().any(|byte| *byte != 0) => Self::Noise,
             Some(_) => Self::Zeros,
             None => Self::None,
         }
     }
 
-    /// If the clients of a file write many zeros, some begin with a sector by chance.
-    pub(super) fn excuse<'f>(all: impl Iterator<Item = &'f mut Self>) {
-        let zeros = all.filter(|flaw| matches!(flaw, Self::Zeros | Self::Torn));
-        let (torn, others): (Vec<_>, Vec<_>) = zeros.partition(|flaw| **flaw == Self::Torn);
+    /// Downgrades `Torn` to `Zeros` if most runs of zeros do not begin at a sector boundary. If the
+    /// clients of a file write many zeros, some begin there by chance.
+    pub(super) fn excuse_chance_zeros<'f>(signs: impl Iterator<Item = &'f mut Self>) {
+        let zeros = signs.filter(|sign| matches!(sign, Self::Zeros | Self::Torn));
+        let (torn, others): (Vec<_>, Vec<_>) = zeros.partition(|sign| **sign == Self::Torn);
         if others.len() > torn.len() {
-            torn.into_iter().for_each(|flaw| *flaw = Self::Zeros);
+            torn.into_iter().for_each(|sign| *sign = Self::Zeros);
         }
     }
 }
 
-/// The live keys of the sound db in `file` whose values look overwritten.
+/// Returns the keys of the sound db in `file` whose current value, or one of whose tombstones,
+/// looks overwritten.
 pub(crate) fn keys_with_overwritten_values<'a>(
     file: &[u8],
     space: &KeySpace<'a>,
@@ -52,14 +57,16 @@ pub(crate) fn keys_with_overwritten_values<'a>(
     let mut found = Vec::new();
     for item in bucket.items() {
         let item = item?;
-        let flaw = SectorDamageSign::of(file, item.value, matches!(bucket.root(), Root::Page(_)));
-        found.extend((flaw != SectorDamageSign::None).then_some((flaw, item)));
+        let sign = SectorDamageSign::of(file, item.value, matches!(bucket.root(), Root::Page(_)));
+        found.extend((sign != SectorDamageSign::None).then_some((sign, item)));
     }
-    SectorDamageSign::excuse(found.iter_mut().map(|(flaw, _)| flaw));
-    found.retain(|(flaw, _)| *flaw > SectorDamageSign::Zeros);
+
+    SectorDamageSign::excuse_chance_zeros(found.iter_mut().map(|(sign, _)| sign));
+    found.retain(|(sign, _)| *sign > SectorDamageSign::Zeros);
     if found.is_empty() {
         return Ok(Vec::new());
     }
+
     let (index, mut keys) =
         (KeyIndex::build(Some(bucket), KeyIndex::ALL_REVISIONS, progress)?, Vec::new());
     for (_, item) in found {

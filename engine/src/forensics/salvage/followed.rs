@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{
-    buckets::{SmallBucket, names},
+    buckets::{SmallBucket, small_bucket_names},
     record::revision,
-    root::{Named, Root},
+    root::{ListedBucket, Root},
 };
 use crate::{
     base::progress::{Interrupted, Progress},
@@ -43,20 +43,20 @@ impl<'a> KeyTree<'a> {
 
 /// A root and everything that can be reached from it.
 #[derive(Debug)]
-pub(super) struct Followed<'a> {
+pub(super) struct WalkedTree<'a> {
     pub(super) root: Root<'a>,
     pub(super) keys: KeyTree<'a>,
     /// The other buckets: etcd's own, and those that the root lists.
     pub(super) small: BTreeMap<Vec<u8>, SmallBucket<'a>>,
     /// All pages of the tree.
     pub(super) reached: PageSet,
-    /// Pages of the root and of the bucket `key`. Only these need not be examined again, because a damaged root may
-    /// have assigned a leaf of `key` to another bucket.
+    /// Pages of the root and of the bucket `key`. Only these need not be examined again, because a
+    /// damaged root may have assigned a leaf of `key` to another bucket.
     pub(super) reached_for_keys: PageSet,
 }
 
-impl<'a> Followed<'a> {
-    /// Follows `root`, whose own pages must be in `reached`.
+impl<'a> WalkedTree<'a> {
+    /// Walks all buckets that `root` lists. The root's own pages must already be in `reached`.
     pub(super) fn follow(
         pages: &Pages<'a>,
         root: Root<'a>,
@@ -70,13 +70,14 @@ impl<'a> Followed<'a> {
         };
         let mut keys = KeyTree { high_water_mark, ..KeyTree::default() };
         match root.buckets.get(bucket::KEY.as_bytes()) {
-            Some(Named::Tree(page)) => keys.tree = follow(*page)?,
-            Some(Named::Inline(leaf)) => keys.inline = Some(*leaf),
+            Some(ListedBucket::Tree(page)) => keys.tree = follow(*page)?,
+            Some(ListedBucket::Inline(leaf)) => keys.inline = Some(*leaf),
             _ => {}
         }
+
         let reached_for_keys = reached.clone();
         let mut small = BTreeMap::new();
-        for name in names(&root.buckets) {
+        for name in small_bucket_names(&root.buckets) {
             let bucket = SmallBucket::read(pages, &root, &name, &follow)?;
             small.insert(name, bucket);
         }
@@ -85,15 +86,16 @@ impl<'a> Followed<'a> {
 
     /// Returns whether every record of the bucket `key` can be reached.
     pub(super) fn is_whole(&self) -> bool {
-        self.root.is_whole() && self.keys.tree.gaps.is_empty() && self.root.is_useful()
+        self.root.is_whole() && self.keys.tree.gaps.is_empty() && self.root.has_key_bucket()
     }
 
-    /// Returns whether `other` has the same records in the bucket `key`, because it has the same pages.
+    /// Returns whether `other` has the same records in the bucket `key`, because it has the same
+    /// pages.
     pub(super) fn has_keys_of(&self, other: &Self) -> bool {
-        let root = |of: &Self| match of.root.buckets.get(bucket::KEY.as_bytes()) {
-            Some(Named::Tree(page)) => Some(*page),
+        let key_root = |tree: &Self| match tree.root.buckets.get(bucket::KEY.as_bytes()) {
+            Some(ListedBucket::Tree(page)) => Some(*page),
             _ => None,
         };
-        root(self).is_some_and(|own| root(other) == Some(own))
+        key_root(self).is_some_and(|own| key_root(other) == Some(own))
     }
 }

@@ -1,8 +1,8 @@
-//! Finds the newest records of some keys in a database without any sign of damage. That needs no proofs, so unlike a
-//! merge it runs in parallel.
+//! Finds the newest records of some keys in a database without any sign of damage. That needs no
+//! proofs, so unlike a merge it runs in parallel.
 
 use super::{
-    fate::Newest,
+    fate::NewestRecords,
     record::{START, has_hole, record},
 };
 use crate::{
@@ -13,34 +13,39 @@ use crate::{
     keyspace::schema::{RecordKey, Store},
 };
 
+/// The tree is split into this many parts for each thread.
+const PARTS_PER_THREAD: usize = 64;
+
 /// The history of an intact database.
-pub(super) struct Intact {
+pub(super) struct IntactHistory {
     pub last: RecordKey,
     /// The highest revision that a compaction can have reached; −1 if there was none.
-    pub scheduled: i64,
+    pub scheduled_compaction: i64,
 }
 
-/// Fills in `newest`. Returns `None` and changes nothing if the database may be damaged or the work was interrupted.
-pub(super) fn intact<'a>(
+/// Finds the newest record of each key in `newest`. Returns `None` and changes nothing if the
+/// database may be damaged or the work was interrupted.
+pub(super) fn read_if_intact<'a>(
     bytes: &'a [u8],
-    newest: &mut Newest,
+    newest: &mut NewestRecords,
     limits: Limits,
     progress: &dyn Progress,
-) -> Option<Intact> {
+) -> Option<IntactHistory> {
     let db = Db::from_bytes(bytes, limits).ok()?;
     if db.metas().slots.iter().any(Result::is_err) || !check(&db, progress).ok()?.is_empty() {
         return None;
     }
+
     let space = KeySpace::open(&Store::new(db)).ok()?;
-    let scheduled = space.compact_revision();
+    let scheduled_compaction = space.compact_revision();
     // A page from another commit looks intact, but makes the tree skip revisions.
     let follows = |last: RecordKey, next: RecordKey| {
         let (last, next) = (last.revision, next.revision);
-        last.main <= scheduled.max(0)
+        last.main <= scheduled_compaction.max(0)
             || (next.main, next.sub) == (last.main, last.sub + 1)
             || (next.main - 1, next.sub) == (last.main, 0)
     };
-    let read = |part: &Subtree<'a>| {
+    let read_part = |part: &Subtree<'a>| {
         let (mut first, mut last, mut found) = (None, START, Vec::new());
         for leaf in part.leaves() {
             progress.go_on().ok()?;
@@ -55,13 +60,14 @@ pub(super) fn intact<'a>(
         }
         Some((first?, last, found))
     };
-    let parts = space.bucket()?.subtrees(rayon::current_num_threads() * 64);
-    let parts: Vec<_> = parallel::map(&parts, read).into_iter().collect::<Option<_>>()?;
+
+    let parts = space.bucket()?.subtrees(rayon::current_num_threads() * PARTS_PER_THREAD);
+    let parts: Vec<_> = parallel::map(&parts, read_part).into_iter().collect::<Option<_>>()?;
     let last = parts
         .iter()
         .try_fold(START, |before, (first, last, _)| follows(before, *first).then_some(*last))?;
-    for (key, at) in parts.into_iter().flat_map(|(.., found)| found) {
-        newest.get_mut(key).into_iter().for_each(|known| *known = Some(at));
+    for (key, record_key) in parts.into_iter().flat_map(|(.., found)| found) {
+        newest.get_mut(key).into_iter().for_each(|known| *known = Some(record_key));
     }
-    Some(Intact { last, scheduled })
+    Some(IntactHistory { last, scheduled_compaction })
 }

@@ -22,30 +22,31 @@ struct Recognised {
 }
 
 /// Writes the fields `revision` and `sub`.
-pub(super) fn revision<S: Serializer>(of: &Revision, serializer: S) -> Result<S::Ok, S::Error> {
-    Fields { revision: of.main, sub: of.sub }.serialize(serializer)
+pub(super) fn revision<S: Serializer>(value: &Revision, serializer: S) -> Result<S::Ok, S::Error> {
+    Fields { revision: value.main, sub: value.sub }.serialize(serializer)
 }
 
 /// Writes the fields `revision` and `sub`, or neither.
 pub(super) fn known_revision<S: Serializer>(
-    of: &Option<Revision>,
+    value: &Option<Revision>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    of.map(|of| Fields { revision: of.main, sub: of.sub }).serialize(serializer)
+    value.map(|value| Fields { revision: value.main, sub: value.sub }).serialize(serializer)
 }
 
 /// Writes a revision as text, such as `5/0`.
 pub(super) fn text_or_null<S: Serializer>(
-    of: &Option<Revision>,
+    value: &Option<Revision>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    of.map(|of| of.to_string()).serialize(serializer)
+    value.map(|value| value.to_string()).serialize(serializer)
 }
 
+/// Writes a recognised root with `newest: false`, because a newer tree may exist.
 pub(super) fn recognised<S: Serializer>(root: &PageId, serializer: S) -> Result<S::Ok, S::Error> {
     Recognised { root: *root, newest: false }.serialize(serializer)
 }
 
-pub(super) fn sizing<S: Serializer>(of: &Sizing, serializer: S) -> Result<S::Ok, S::Error> {
-    of.as_str().serialize(serializer)
+pub(super) fn sizing<S: Serializer>(value: &Sizing, serializer: S) -> Result<S::Ok, S::Error> {
+    value.as_str().serialize(serializer)
 }

@@ -17,7 +17,8 @@ pub struct DamagedRecord {
     /// The record's revision.
     #[serde(flatten, serialize_with = "json::revision")]
     pub revision: Revision,
-    /// The finding's code, such as `generation`. With `revision-gap`, records before this one are missing.
+    /// The finding's code, such as `generation`. With `revision-gap`, records before this one are
+    /// missing.
     pub code: Code,
     /// Describes the damage.
     pub message: String,
@@ -26,7 +27,8 @@ pub struct DamagedRecord {
     pub key: Option<KeyName>,
 }
 
-/// Returns the damaged records of the saved `db`, in revision order. `findings` are those of its verification.
+/// Returns the damaged records of the saved `db`, in revision order. `findings` are those of its
+/// verification.
 ///
 /// # Errors
 /// If a page of `db` is damaged.
@@ -39,6 +41,8 @@ pub fn damaged_records(
     for finding in findings.iter().filter(|finding| finding.severity == Severity::Damage) {
         let Place::Revision { main, sub } = finding.place else { continue };
         let revision = Revision { main, sub };
+
+        // A finding names only the revision, so the record may be a put or a tombstone.
         let mut key = None;
         for tombstone in [false, true] {
             let stored = RecordKey { revision, tombstone }.encode();
@@ -49,6 +53,7 @@ pub fn damaged_records(
         let (code, message) = (finding.code, finding.message.clone());
         damaged.push(DamagedRecord { revision, code, message, key });
     }
+
     damaged.stable_sort_by(|one, other| {
         (one.revision, one.code, &one.message).cmp(&(other.revision, other.code, &other.message))
     });

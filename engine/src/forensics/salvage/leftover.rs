@@ -1,13 +1,15 @@
 //! Recognises the rest of a large leaf on free pages.
 //!
-//! bbolt allocates from the beginning of a run of free pages. So a large leaf that was freed loses its first pages first,
-//! and keeps its last one. These pages have no header, like those of a destroyed leaf, which could hide changes.
+//! bbolt allocates from the beginning of a run of free pages. So a large leaf that was freed loses
+//! its first pages first, and keeps its last one. These pages have no header, like those of a
+//! destroyed leaf, which could hide changes.
 //!
-//! The rest of a leaf ends with a complete record or with bbolt's padding of zeros. None of its pages begins with zeros, as
-//! a lost sector would. And it has no record that the history would lack without a visible gap.
+//! The rest of a leaf ends with a complete record or with bbolt's padding of zeros. None of its
+//! pages begins with zeros, as a lost sector would. And it has no record that the history would
+//! lack without a visible gap.
 //!
-//! A leaf whose beginning was overwritten with other bytes than zeros can pass these tests too. `unknown` decides when
-//! that risk is acceptable.
+//! A leaf whose beginning was overwritten with other bytes than zeros can pass these tests too.
+//! `unknown` decides when that risk is acceptable.
 
 use std::ops::Range;
 
@@ -24,43 +26,46 @@ const PADDING: [u8; 2] = [0; 2];
 pub(super) struct Leftovers<'s, 'a> {
     sources: &'s Sources<'a>,
     /// For each loose leaf, the highest record of that leaf and all earlier ones.
-    reach: Vec<RecordKey>,
+    highest_so_far: Vec<RecordKey>,
     /// The highest record of the tree and the loose leaves.
     last: RecordKey,
 }
 
 impl<'s, 'a> Leftovers<'s, 'a> {
     pub(super) fn new(sources: &'s Sources<'a>) -> Self {
-        let highest = |reach: &mut RecordKey, last: RecordKey| {
-            *reach = last.max(*reach);
-            Some(*reach)
+        let running_max = |highest_so_far: &mut RecordKey, last: RecordKey| {
+            *highest_so_far = last.max(*highest_so_far);
+            Some(*highest_so_far)
         };
-        let reach: Vec<_> =
-            sources.loose.iter().map(|leaf| leaf.last).scan(START, highest).collect();
-        let last = reach.last().copied().max(sources.tree.end(&sources.pages)).unwrap_or(START);
-        Self { sources, reach, last }
+        let highest_so_far: Vec<_> =
+            sources.loose.iter().map(|leaf| leaf.last).scan(START, running_max).collect();
+        let last =
+            highest_so_far.last().copied().max(sources.tree.end(&sources.pages)).unwrap_or(START);
+        Self { sources, highest_so_far, last }
     }
 
-    /// Returns whether the pages `run`, which have no known use, look like the rest of one or more freed leaves.
-    pub(super) fn are_at(&self, run: &Range<u64>) -> bool {
+    /// Returns whether the pages `run`, which have no known use, look like the rest of one or more
+    /// freed leaves.
+    pub(super) fn is_leftover(&self, run: &Range<u64>) -> bool {
         let pages = &self.sources.pages;
         let bytes = pages.from(PageId(run.start), run.end - run.start);
-        let mut end = 0;
-        for (at, key, len, message) in fragments(bytes) {
+        let mut records_end = 0;
+        for (offset, key, len, message) in fragments(bytes) {
             if self.could_vanish(key) {
                 return false;
             }
-            end = if message.complete { at + len + message.len } else { 0 };
+            records_end = if message.complete { offset + len + message.len } else { 0 };
         }
-        (bytes.ends_with(&PADDING) || end + PADDING.len() > bytes.len())
+        (bytes.ends_with(&PADDING) || records_end + PADDING.len() > bytes.len())
             && bytes.chunks(pages.page_size()).all(|page| !page.starts_with(&[0; PAGE_HEADER]))
     }
 
-    /// Returns whether the history could lack the record `key` without a gap in its main revisions.
+    /// Returns whether the history could lack the record `key` without a gap in its main revisions:
+    /// it comes after all known records, or continues the last transaction of the leaves before it.
     fn could_vanish(&self, key: RecordKey) -> bool {
         let before = self.sources.loose.partition_point(|leaf| leaf.first <= key).checked_sub(1);
-        let reach = before.and_then(|leaf| self.reach.get(leaf));
+        let highest_so_far = before.and_then(|leaf| self.highest_so_far.get(leaf));
         key > self.last
-            || reach.is_some_and(|it| *it < key && it.revision.main == key.revision.main)
+            || highest_so_far.is_some_and(|it| *it < key && it.revision.main == key.revision.main)
     }
 }

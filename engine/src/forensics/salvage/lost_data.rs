@@ -9,6 +9,7 @@ use crate::{
 /// The parts of a salvaged db that may lack records, among those that decide what a request does.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LostData {
+    /// Whether the bucket `key` may lack records.
     keys: bool,
     /// The damaged buckets of leases, alarms, users and roles.
     pub tables: Vec<&'static str>,

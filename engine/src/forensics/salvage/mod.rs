@@ -1,20 +1,34 @@
 //! Salvages a damaged database: writes its readable records to a new one and reports what is lost.
 //!
-//! [`Survey::read`] finds the best available tree and follows it as far as it can be read. It tries the newest meta,
-//! then the older one, then roots that it recognises by their content. [`Plan::new`] looks for leaves that fill the
-//! gaps, and decides how far to trust each source. [`Plan::write`] merges the sources in revision order into a new
-//! file and returns the [`Report`].
+//! [`Survey::read`] finds the best available tree and follows it as far as it can be read. It tries
+//! the newest meta, then the older one, then roots that it recognises by their content.
+//! [`Plan::new`] looks for leaves that fill the gaps, and decides how far to trust each source.
+//! [`Plan::write`] merges the sources in revision order into a new file and returns the [`Report`].
 //!
-//! This is safe because of three facts. First, a record of the bucket `key` never changes, so two copies of a
-//! revision are either equal or one is damaged. Second, records are added in revision order and only removed by
-//! compaction, so a leaf that covers a revision but lacks it proves that the revision was compacted. Third, nothing
-//! can be missing between neighbours in an intact leaf or tree, which separates lost records from revisions that
-//! never had one. Everything with weaker evidence is reported as doubtful.
+//! This is safe because of three facts. First, a record of the bucket `key` never changes, so two
+//! copies of a revision are either equal or one is damaged. Second, records are added in revision
+//! order and only removed by compaction, so a leaf that covers a revision but lacks it proves that
+//! the revision was compacted. Third, nothing can be missing between neighbours in an intact leaf
+//! or tree, which separates lost records from revisions that never had one. Everything with weaker
+//! evidence is reported as doubtful.
 //!
-//! All records are copied from the file byte by byte. [`Carver`] lists the records that free pages and slack still
-//! contain, and [`Fates`] says what became of them.
+//! The following terms are used throughout:
 //!
-//! Start reading at `merge`, which decides about each record, and at `proof`, which knows when no record is missing.
+//! - The *main tree* is the newest tree that has a key space, and the *older tree* is the one
+//!   before it.
+//! - A *gap* is a range of keys that a tree should reach but does not. A *hole* is a place in the
+//!   merged history where records may be missing.
+//! - A *loose* leaf is a leaf that the main tree does not reach. A *headless* leaf has lost its
+//!   header and its element table.
+//! - The *small* buckets are all buckets other than `key`.
+//! - The *compaction marks* are `scheduledCompactRev` and `finishedCompactRev` in the bucket
+//!   `meta`.
+//!
+//! All records are copied from the file byte by byte. [`Carver`] lists the records that free pages
+//! and slack still contain, and [`Fates`] says what became of them.
+//!
+//! Start reading at `merge`, which decides about each record, and at `proof`, which knows when no
+//! record is missing.
 
 mod adjacent;
 mod buckets;

@@ -8,6 +8,9 @@ use crate::{
 /// Maximum number of changes in a transaction, higher than any real one.
 const MAX_SUB: i64 = 1 << 32;
 
+/// The tag of the field `key`, with which every `mvccpb.KeyValue` begins.
+pub(super) const KEY_TAG: u8 = 0x0a;
+
 /// Returns the record in `item` if its key and value are consistent.
 pub(super) fn record<'a>(item: &Item<'a>) -> Option<(RecordKey, KeyValueRef<'a>)> {
     if item.is_bucket() {
@@ -15,7 +18,7 @@ pub(super) fn record<'a>(item: &Item<'a>) -> Option<(RecordKey, KeyValueRef<'a>)
     }
     let key = revision(item.key)?;
     let kv = KeyValueRef::decode(item.value).ok()?;
-    agrees(key, &kv).then_some((key, kv))
+    is_consistent(key, &kv).then_some((key, kv))
 }
 
 /// Parses a key of the bucket `key` if a server can have written it.
@@ -25,7 +28,7 @@ pub(super) fn revision(key: &[u8]) -> Option<RecordKey> {
 }
 
 /// Returns whether `kv` can belong to a record with the key `key`.
-pub(super) fn agrees(key: RecordKey, kv: &KeyValueRef<'_>) -> bool {
+pub(super) fn is_consistent(key: RecordKey, kv: &KeyValueRef<'_>) -> bool {
     if kv.key.is_empty() {
         return false;
     }
@@ -37,8 +40,8 @@ pub(super) fn agrees(key: RecordKey, kv: &KeyValueRef<'_>) -> bool {
     kv.mod_revision == main && (1..=main).contains(&kv.create_revision) && kv.version >= 1
 }
 
-/// Returns whether this is the record that `restore --bump-revision` writes: a revision with an empty value. This is
-/// only reliable for a record in a tree.
+/// Returns whether this is the record that `restore --bump-revision` writes: a revision with an
+/// empty value. This is only reliable for a record in a tree.
 pub(super) fn is_bump(item: &Item<'_>) -> bool {
     item.value.is_empty()
         && !item.is_bucket()
@@ -48,36 +51,38 @@ pub(super) fn is_bump(item: &Item<'_>) -> bool {
 /// The smallest unit that a disk loses, in bytes.
 pub(super) const SECTOR: usize = 512;
 
-/// Returns whether a sector of zeros begins within `part`, which must be a slice of `file`. Values rarely have one, but
-/// holes always do.
+/// Returns whether a sector of zeros begins within `part`, which must be a slice of `file`. Values
+/// rarely have one, but holes always do.
 pub(super) fn has_hole(file: &[u8], part: &[u8]) -> bool {
     first_hole(file, part).is_some()
 }
 
-/// The offset in `file` of the first such sector.
+/// Returns the offset in `file` of the first sector of zeros that begins within `part`.
 pub(super) fn first_hole(file: &[u8], part: &[u8]) -> Option<usize> {
     let start = usize::try_from(offset_of(file, part)).unwrap_or(usize::MAX).min(file.len());
     let mut sectors = (start.next_multiple_of(SECTOR)..start + part.len()).step_by(SECTOR);
-    sectors.find(|at| file.iter().skip(*at).take(SECTOR).all(|byte| *byte == 0))
+    sectors.find(|offset| file.iter().skip(*offset).take(SECTOR).all(|byte| *byte == 0))
 }
 
-/// Removes the last byte of `value` if it is the length of an empty protobuf field. Many values end so, and in a large
-/// file some of them have this zero as the only used byte of a sector.
+/// Removes the last byte of `value` if it is the length of an empty protobuf field. Many values end
+/// so, and in a large file some of them have this zero as the only used byte of a sector.
 pub(super) fn without_empty_field(value: &[u8]) -> &[u8] {
+    // The mask selects the continuation bit and the wire type of a tag. Type 2 has a length.
     match value {
         [rest @ .., 0] if rest.last().is_some_and(|tag| tag & 0x87 == 2) => rest,
         _ => value,
     }
 }
 
-/// A higher revision or raft index is noise. Unlike a put, a deletion does not repeat its revision.
-pub(super) const HIGHEST: i64 = 1 << 53;
+/// A revision or raft index of this size is noise. The limit is needed because a deletion, unlike a
+/// put, does not repeat its revision in its value.
+pub(super) const MAX_PLAUSIBLE: i64 = 1 << 53;
 
 /// The lowest possible revision.
 pub(super) const START: RecordKey =
     RecordKey { revision: Revision { main: 0, sub: 0 }, tombstone: false };
 
-/// Greater than every record.
+/// A key that is greater than that of every record.
 pub(super) const END: RecordKey =
     RecordKey { revision: Revision { main: i64::MAX, sub: i64::MAX }, tombstone: true };
 
@@ -86,12 +91,12 @@ pub(super) fn user_key(value: &[u8]) -> Option<Vec<u8>> {
     stored_key(value).map(<[u8]>::to_vec)
 }
 
-/// The same key as a part of `value`.
+/// Like [`user_key`], but borrows the key from `value`.
 pub(super) fn stored_key(value: &[u8]) -> Option<&[u8]> {
     let kv = KeyValueRef::decode(value).map(|kv| kv.key).ok();
     let kv = kv.or_else(|| {
-        // The key is field 1, so the message begins with its tag.
-        let (len, rest) = protobuf::varint(value.strip_prefix(&[0x0a])?)?;
+        // The message is incomplete, but it begins with the key.
+        let (len, rest) = protobuf::varint(value.strip_prefix(&[KEY_TAG])?)?;
         rest.get(..usize::try_from(len).ok()?)
     });
     kv.filter(|key| !key.is_empty())

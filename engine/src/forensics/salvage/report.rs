@@ -11,7 +11,8 @@ use crate::{
     keyspace::schema::{RecordKey, Revision},
 };
 
-/// Where the data was found, and what is lost or doubtful. This is part of the program's `salvage -w json`.
+/// The report says where the data was found, and what is lost or doubtful. It is part of the
+/// program's `salvage -w json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -35,13 +36,13 @@ pub struct Report {
     /// The compaction revision that was found; −1 for none.
     #[serde(skip)]
     pub compact_revision: i64,
-    /// The compaction revision that was written. It is higher than the one found if the history may have holes, so
-    /// that a watcher gets an error instead of silently missing changes.
+    /// The compaction revision that was written. It is higher than the one found if the history may
+    /// have holes, so that a watcher gets an error instead of silently missing changes.
     #[serde(skip)]
     pub compaction: i64,
 }
 
-/// Records of bucket `key`.
+/// The numbers of records in the bucket `key`, by their origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RecordCounts {
     /// Records from the tree.
@@ -54,7 +55,7 @@ pub struct RecordCounts {
     pub lost: u64,
 }
 
-/// How the records were located.
+/// Describes how the records were located.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SourceFacts {
@@ -142,17 +143,18 @@ pub struct BucketReport {
 /// The origin of a bucket's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BucketFrom {
-    /// The tree, which is intact.
+    /// The records come from the tree, which is intact.
     Tree,
-    /// The readable part of the tree.
+    /// The records come from the readable part of the tree.
     PartOfTree,
-    /// The older tree.
+    /// The older tree supplied the missing records.
     OlderTree,
-    /// Leaves that were recognised by their content.
+    /// The records come from leaves that were recognised by their content.
     Content,
-    /// The readable part of the tree, and leaves that were recognised by their content.
+    /// The records come from the readable part of the tree, and from leaves that were recognised by
+    /// their content.
     TreeAndContent,
-    /// Nothing was found, so the bucket is now empty.
+    /// Nothing was found, so the saved bucket is empty.
     #[default]
     Lost,
 }
@@ -225,16 +227,16 @@ pub struct KeyLosses {
     pub holes: Vec<Hole>,
     /// Number of all such places.
     pub hole_count: u64,
-    /// Keys whose newest record is older than this are doubtful, because of a hole after it; `None` if there is no
-    /// such hole.
+    /// Keys whose newest record is older than this are doubtful, because of a hole after it; `None`
+    /// if there is no such hole.
     #[serde(skip)]
     pub doubt_below: Option<RecordKey>,
-    /// The same for revisions that an intact tree skips. They are not listed as holes, because the verification of
-    /// the result reports them.
+    /// Like `doubt_below`, for revisions that an intact tree skips. They are not listed as holes,
+    /// because the verification of the result reports them.
     #[serde(skip)]
     pub skipped_below: Option<RecordKey>,
-    /// Whether records at or below the compaction revision may be missing. Their keys are lost, but this does not
-    /// make other keys doubtful.
+    /// Whether records at or below the compaction revision may be missing. Their keys are lost, but
+    /// this does not make other keys doubtful.
     #[serde(skip)]
     pub missing_below_mark: bool,
     /// Doubtful records, in revision order.
@@ -243,7 +245,7 @@ pub struct KeyLosses {
     /// Pairs of records between which others may be missing, in order.
     #[serde(skip)]
     pub(crate) unproven: Vec<(RecordKey, RecordKey)>,
-    /// No compaction of the source is known to have gone further; −1 for none.
+    /// The highest revision that a compaction of the source is known to have reached; −1 for none.
     #[serde(skip)]
     pub(crate) scheduled_compaction: i64,
 }
@@ -300,13 +302,15 @@ pub struct Run {
     pub doubt: Doubt,
 }
 
-/// Why a key may differ from the undamaged file.
+/// The reason why a key may differ from the undamaged file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Doubt {
-    /// Revisions after its newest record are lost, so the key may have had a newer value or may have been deleted.
+    /// Revisions after its newest record are lost, so the key may have had a newer value or may
+    /// have been deleted.
     LaterLost,
-    /// Its record comes from a page that may not belong to the tree, so it may have been compacted or never committed.
+    /// Its record comes from a page that may not belong to the tree, so it may have been compacted
+    /// or never committed.
     Unattached,
     /// Its record comes from a free page, which the caller asked to include.
     Freed,
@@ -338,7 +342,8 @@ impl fmt::Display for Doubt {
 }
 
 impl Report {
-    /// Describes a damaged db whose content was replaced by that of `rebuilt`: the damage stays, but no key is in doubt.
+    /// Describes a damaged db whose content was replaced by that of `rebuilt`: the damage stays,
+    /// but no key is in doubt.
     pub(crate) fn replaced_by(self, rebuilt: &Self) -> Self {
         let Self { revision, compaction, .. } = *rebuilt;
         Self {
@@ -360,7 +365,8 @@ impl Report {
             && self.buckets.iter().all(|bucket| bucket.from == BucketFrom::Tree)
     }
 
-    /// The revisions of the db that may lack records. The last range may have no end.
+    /// Returns the ranges of revisions in which the db may lack records. The last range may have no
+    /// end.
     pub(crate) fn incomplete_revisions(
         &self,
     ) -> impl Iterator<Item = std::ops::RangeInclusive<i64>> {
@@ -374,7 +380,7 @@ impl Report {
 
     /// Returns whether nothing in the key space is lost or doubtful.
     pub fn keys_are_whole(&self) -> bool {
-        self.keys.are_none(self.records, self.source.tree)
+        self.keys.is_lossless(self.records, self.source.tree)
     }
 }
 
@@ -384,7 +390,7 @@ impl KeyLosses {
     }
 
     /// Returns whether nothing is lost, for `records` that come from `tree`.
-    pub(super) fn are_none(&self, records: RecordCounts, tree: Tree) -> bool {
+    pub(super) fn is_lossless(&self, records: RecordCounts, tree: Tree) -> bool {
         records.lost == 0
             && records.found == 0
             && self.has_no_holes()
@@ -392,15 +398,16 @@ impl KeyLosses {
             && tree.is_newest()
     }
 
-    /// Returns the record after the last change that may be lost.
+    /// Returns the record that follows the last change that may be lost. Older keys are doubtful.
     pub(super) fn lost_below(&self) -> Option<RecordKey> {
         self.doubt_below.max(self.skipped_below)
     }
 
-    /// Returns why a key is doubtful whose newest record is `key`, or `None` if it is not.
+    /// Takes the newest record `key` of a client's key, and returns why that key is doubtful, or
+    /// `None` if it is not.
     pub fn doubt(&self, key: RecordKey) -> Option<Doubt> {
-        let at = self.runs.partition_point(|run| run.last < key);
-        let run = self.runs.get(at).filter(|run| run.first <= key).map(|run| run.doubt);
+        let index = self.runs.partition_point(|run| run.last < key);
+        let run = self.runs.get(index).filter(|run| run.first <= key).map(|run| run.doubt);
         run.or_else(|| self.lost_below().filter(|below| key < *below).map(|_| Doubt::LaterLost))
     }
 }

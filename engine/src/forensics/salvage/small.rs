@@ -11,12 +11,13 @@ use crate::{
     keyspace::schema::{RecordKey, SETTINGS, auth, bucket, meta},
 };
 
-/// Determines from the format of `item` to which bucket other than `key` it belongs. Returns `None` if several or
-/// none are possible.
+/// Determines from the format of `item` to which bucket other than `key` it belongs. Returns `None`
+/// if several or none are possible.
 pub(super) fn bucket_of(item: &Item<'_>) -> Option<&'static str> {
     if item.is_bucket() || item.key.is_empty() {
         return None;
     }
+
     let text = std::str::from_utf8(item.key).ok();
     match text {
         Some(meta::CONSISTENT_INDEX | meta::TERM) if item.value.len() == 8 => {
@@ -27,74 +28,79 @@ pub(super) fn bucket_of(item: &Item<'_>) -> Option<&'static str> {
         {
             return Some(bucket::META);
         }
-        Some(meta::CONF_STATE) if is_object(item.value) => return Some(bucket::META),
+        Some(meta::CONF_STATE) if is_json_object(item.value) => return Some(bucket::META),
         Some(meta::STORAGE_VERSION) if is_version(item.value) => return Some(bucket::META),
         Some(meta::CLUSTER_VERSION) if is_version(item.value) => return Some(bucket::CLUSTER),
-        Some(meta::DOWNGRADE) if is_object(item.value) => return Some(bucket::CLUSTER),
+        Some(meta::DOWNGRADE) if is_json_object(item.value) => return Some(bucket::CLUSTER),
         Some(auth::ENABLED) if matches!(item.value, [0 | 1]) => return Some(bucket::AUTH),
         Some(auth::REVISION) if item.value.len() == 8 => return Some(bucket::AUTH),
         _ => {}
     }
+
     if let Some(text) = text
-        && is_id(text)
+        && is_member_id(text)
     {
         if item.value == b"removed" {
             return Some(bucket::MEMBERS_REMOVED);
         }
-        if is_object(item.value) {
+        if is_json_object(item.value) {
             return Some(bucket::MEMBERS);
         }
     }
+
     if let (Ok(id), Ok(lease)) = (<[u8; 8]>::try_from(item.key), Lease::decode(item.value))
         && lease.id == i64::from_be_bytes(id)
         && lease.id != 0
     {
         return Some(bucket::LEASE);
     }
-    let user = authpb::User::decode(item.value).is_ok_and(|user| user.name == item.key);
-    let role = authpb::Role::decode(item.value).is_ok_and(|role| role.name == item.key);
-    match (user, role) {
+
+    let is_user = authpb::User::decode(item.value).is_ok_and(|user| user.name == item.key);
+    let is_role = authpb::Role::decode(item.value).is_ok_and(|role| role.name == item.key);
+    match (is_user, is_role) {
         (true, false) => return Some(bucket::AUTH_USERS),
         (false, true) => return Some(bucket::AUTH_ROLES),
         _ => {}
     }
-    let alarm = AlarmMember::decode(item.key)
+
+    let is_alarm = AlarmMember::decode(item.key)
         .is_ok_and(|alarm| alarm.member_id != 0 && alarm.encode_to_vec() == item.key);
-    (item.value.is_empty() && alarm).then_some(bucket::ALARM)
+    (item.value.is_empty() && is_alarm).then_some(bucket::ALARM)
 }
 
-/// Returns whether `item` can be a record of the bucket `name`. Rejects records on which servers fail, and accepts
-/// anything that a later etcd may have added.
-pub(super) fn fits(name: &[u8], item: &Item<'_>) -> bool {
-    let named = |known: &str| name == known.as_bytes();
+/// Returns whether `item` can be a record of the bucket `name`. Rejects records on which servers
+/// fail, and accepts anything that a later etcd may have added.
+pub(super) fn fits_bucket(name: &[u8], item: &Item<'_>) -> bool {
+    let is_named = |known: &str| name == known.as_bytes();
     if item.is_bucket() {
         return false;
     }
-    if named(bucket::AUTH_USERS) {
+    if is_named(bucket::AUTH_USERS) {
         return authpb::User::decode(item.value).is_ok_and(|user| user.name == item.key);
     }
-    if named(bucket::AUTH_ROLES) {
+    if is_named(bucket::AUTH_ROLES) {
         return authpb::Role::decode(item.value).is_ok_and(|role| role.name == item.key);
     }
-    if [bucket::LEASE, bucket::MEMBERS, bucket::MEMBERS_REMOVED].into_iter().any(named) {
-        return bucket_of(item).is_some_and(named);
+    if [bucket::LEASE, bucket::MEMBERS, bucket::MEMBERS_REMOVED].into_iter().any(is_named) {
+        return bucket_of(item).is_some_and(is_named);
     }
-    if named(bucket::ALARM) {
+    if is_named(bucket::ALARM) {
         return AlarmMember::decode(item.key).is_ok();
     }
-    if [bucket::META, bucket::CLUSTER, bucket::AUTH].into_iter().any(named) {
-        let known = SETTINGS.iter().any(|known| known.as_bytes() == item.key);
-        let name = item.key.iter().all(u8::is_ascii_graphic);
-        return if known { bucket_of(item).is_some_and(named) } else { name };
+    if [bucket::META, bucket::CLUSTER, bucket::AUTH].into_iter().any(is_named) {
+        let is_known = SETTINGS.iter().any(|known| known.as_bytes() == item.key);
+        let is_printable = item.key.iter().all(u8::is_ascii_graphic);
+        return if is_known { bucket_of(item).is_some_and(is_named) } else { is_printable };
     }
     true
 }
 
-fn is_id(text: &str) -> bool {
+/// Returns whether `text` is an id as etcd formats it: lowercase hex without leading zeros.
+fn is_member_id(text: &str) -> bool {
     u64::from_str_radix(text, 16).is_ok_and(|id| format!("{id:x}") == text)
 }
 
-fn is_object(value: &[u8]) -> bool {
+fn is_json_object(value: &[u8]) -> bool {
     serde_json::from_slice::<BTreeMap<String, serde_json::Value>>(value).is_ok()
 }
 
@@ -102,18 +108,19 @@ fn is_version(value: &[u8]) -> bool {
     std::str::from_utf8(value).is_ok_and(|text| meta::Version::parse(text).is_some())
 }
 
-/// Adds `item` to the records of its bucket. For a counter, the higher value wins.
-pub(super) fn take(records: &mut Records, item: &Item<'_>) {
-    let grows = [
+/// Adds `item` to the records of its bucket. If the key is already there, the first value wins, or
+/// for a counter the higher one.
+pub(super) fn insert_record(records: &mut Records, item: &Item<'_>) {
+    let counters = [
         meta::CONSISTENT_INDEX,
         meta::TERM,
         meta::SCHEDULED_COMPACT,
         meta::FINISHED_COMPACT,
         auth::REVISION,
     ];
-    let grows = grows.iter().any(|name| name.as_bytes() == item.key);
+    let is_counter = counters.iter().any(|name| name.as_bytes() == item.key);
     match records.get(item.key) {
-        Some(known) if !grows || known.as_slice() >= item.value => {}
+        Some(known) if !is_counter || known.as_slice() >= item.value => {}
         _ => {
             records.insert(item.key.to_vec(), item.value.to_vec());
         }

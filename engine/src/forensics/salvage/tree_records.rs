@@ -1,7 +1,7 @@
 //! Iterates over the records of a tree in order, and collects the damaged ones.
 
 use super::{
-    record::{is_bump, offset_of, record, revision, user_key},
+    record::{KEY_TAG, is_bump, offset_of, record, revision, user_key},
     report::LostRecord,
     sources::Sources,
 };
@@ -15,7 +15,7 @@ use crate::{
 
 /// A record as it is stored in the file.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stored<'a> {
+pub(super) struct StoredRecord<'a> {
     pub(super) key: RecordKey,
     pub(super) item: Item<'a>,
 }
@@ -27,10 +27,10 @@ pub(super) struct TreeRecords<'s, 'a> {
     inline: Option<Found<'a>>,
     pieces: Option<Pieces<'a>>,
     /// The current record; `None` at the end.
-    pub(super) current: Option<Stored<'a>>,
+    pub(super) current: Option<StoredRecord<'a>>,
     last: Option<RecordKey>,
     /// Whether a record was lost since the last readable one.
-    pub(super) broken: bool,
+    pub(super) has_lost_record: bool,
     /// The first damaged records.
     pub(super) lost: Vec<LostRecord>,
     /// Number of all damaged records.
@@ -46,7 +46,7 @@ impl<'s, 'a> TreeRecords<'s, 'a> {
             pieces: None,
             current: None,
             last: None,
-            broken: false,
+            has_lost_record: false,
             lost: Vec::new(),
             lost_count: 0,
         };
@@ -54,17 +54,17 @@ impl<'s, 'a> TreeRecords<'s, 'a> {
         records
     }
 
-    /// Moves to the next record. Sets `broken` if a record was lost on the way.
+    /// Moves to the next record. Sets `has_lost_record` if a record was lost on the way.
     pub(super) fn advance(&mut self) {
-        (self.current, self.broken) = (None, false);
+        (self.current, self.has_lost_record) = (None, false);
         while let Some(piece) = self.next_piece() {
-            match self.record(&piece) {
+            match self.readable_record(&piece) {
                 Some(record) => {
                     self.last = Some(record.key);
                     self.current = Some(record);
                     return;
                 }
-                None => self.lose(&piece),
+                None => self.record_loss(&piece),
             }
         }
     }
@@ -78,6 +78,7 @@ impl<'s, 'a> TreeRecords<'s, 'a> {
         }
     }
 
+    /// Opens the next leaf of the tree that can be read.
     fn next_leaf(&mut self) -> Option<Found<'a>> {
         if let Some(leaf) = self.inline.take() {
             return Some(leaf);
@@ -92,8 +93,8 @@ impl<'s, 'a> TreeRecords<'s, 'a> {
         }
     }
 
-    /// Returns the record in `piece` if it comes after the previous one.
-    fn record(&self, piece: &Piece<'a>) -> Option<Stored<'a>> {
+    /// Returns the record in `piece` if it is intact and comes after the previous one.
+    fn readable_record(&self, piece: &Piece<'a>) -> Option<StoredRecord<'a>> {
         let Piece::Whole(item) = *piece else { return None };
         let key = match record(&item) {
             Some((key, _)) => key,
@@ -101,20 +102,22 @@ impl<'s, 'a> TreeRecords<'s, 'a> {
             None => return None,
         };
         let in_order = self.last.is_none_or(|last| last.revision < key.revision);
-        in_order.then_some(Stored { key, item })
+        in_order.then_some(StoredRecord { key, item })
     }
 
-    /// Returns whether `item` has a size of zero although its value begins with a message. Its size is then damaged.
+    /// Returns whether `item` has a size of zero although its value begins with a message. Its size
+    /// is then damaged.
     fn has_message(&self, item: &Item<'a>) -> bool {
         let file = self.sources.pages.bytes();
-        let at = usize::try_from(offset_of(file, item.value)).unwrap_or(usize::MAX);
-        file.get(at) == Some(&0x0a)
+        let offset = usize::try_from(offset_of(file, item.value)).unwrap_or(usize::MAX);
+        file.get(offset) == Some(&KEY_TAG)
     }
 
-    fn lose(&mut self, piece: &Piece<'a>) {
-        self.broken = true;
+    /// Counts `piece` as a damaged record, and lists it unless the list is full.
+    fn record_loss(&mut self, piece: &Piece<'a>) {
+        self.has_lost_record = true;
         self.lost_count += 1;
-        if self.lost.len() >= self.sources.trust.most_told {
+        if self.lost.len() >= self.sources.trust.max_listed {
             return;
         }
         self.lost.push(match piece {

@@ -1,7 +1,7 @@
 //! Finds the pages whose use is unknown.
 
 use super::{
-    followed::Followed,
+    followed::WalkedTree,
     leftover::Leftovers,
     report::LostPages,
     sources::{Hidden, Sources},
@@ -30,19 +30,21 @@ impl Census {
 
     /// Judges the pages of unknown use, given the pages that the trees have `lost`.
     ///
-    /// Most files have such pages: they are the overflow pages of freed leaves. A leaf without its header looks the same.
-    /// So a page counts as a possible leaf only if it lies next to visible damage.
+    /// Most files have such pages: they are the overflow pages of freed leaves. A leaf without its
+    /// header looks the same. So a page counts as a possible leaf only if it lies next to visible
+    /// damage.
     ///
-    /// Between two records, the revisions reveal a missed leaf, unless it had only the end of a transaction. At the end of the
-    /// history, nothing reveals it. So the end counts as complete only if all visible damage is zeros: a zeroed leaf does not
-    /// look like an overflow page.
+    /// Between two records, the revisions reveal a missed leaf, unless it had only the end of a
+    /// transaction. At the end of the history, nothing reveals it. So the end counts as complete
+    /// only if all visible damage is zeros: a zeroed leaf does not look like an overflow page.
     pub(super) fn hidden(&self, sources: &Sources<'_>, lost: &[LostPages]) -> Hidden {
         if self.unknown() == 0 {
             return Hidden::Nothing;
         }
+
         let pages = &sources.pages;
-        let metas = (0..2).filter(|slot| pages.metas().iter().all(|meta| meta.slot != *slot));
-        let mut damaged = metas.map(u64::from).chain(lost.iter().map(|lost| lost.first.0));
+        let lost_metas = (0..2).filter(|slot| pages.metas().iter().all(|meta| meta.slot != *slot));
+        let mut damaged = lost_metas.map(u64::from).chain(lost.iter().map(|lost| lost.first.0));
         let is_unknown =
             |page| PageId(page) < self.known.limit() && !self.known.contains(PageId(page));
         let has_unknown_neighbour =
@@ -51,9 +53,10 @@ impl Census {
             let bytes = pages.from(PageId(page), 1);
             !bytes.is_empty() && bytes.iter().all(|byte| *byte == 0)
         };
+
         let leftovers = Leftovers::new(sources);
         if damaged.clone().any(has_unknown_neighbour)
-            || !self.known.gaps().all(|run| leftovers.are_at(&run))
+            || !self.known.gaps().all(|run| leftovers.is_leftover(&run))
         {
             Hidden::Anything
         } else if damaged.all(is_zeroed) {
@@ -64,55 +67,59 @@ impl Census {
     }
 }
 
-/// Examines the pages of the database. A page is known if it is a meta, belongs to a tree, is a recognised leaf, is the
-/// lost root, or if its header and content agree on its type.
-pub(super) fn census(
+/// Examines the pages of the database. A page is known if it is a meta, belongs to a tree, is a
+/// recognised leaf, is the lost root, or if its header and content agree on its type.
+pub(super) fn take_census(
     pages: &Pages<'_>,
-    base: Option<&Followed<'_>>,
-    older: Option<&Followed<'_>>,
+    main_tree: Option<&WalkedTree<'_>>,
+    older: Option<&WalkedTree<'_>>,
     candidates: &[Candidate],
     lost_root: &[Gap<'_>],
 ) -> Census {
-    let of_base = base.map_or(pages.count(), |base| base.root.high_water_mark);
-    // If the newest root is lost, the base is an older tree, and the last commit may have added pages.
-    let of_metas = pages.metas().iter().map(|meta| meta.high_water_mark.0);
+    let tree_limit = main_tree.map_or(pages.count(), |main_tree| main_tree.root.high_water_mark);
+    // If the newest root is lost, the main tree is an older tree, and the last commit may have
+    // added pages.
+    let meta_limits = pages.metas().iter().map(|meta| meta.high_water_mark.0);
     // A lost meta may have had any page that is not blank.
     let last_byte = || pages.bytes().iter().rposition(|byte| *byte != 0);
-    let of_lost = (pages.metas().len() == 1).then(last_byte).flatten();
-    let of_lost = of_lost.map(|offset| (offset / pages.page_size()) as u64 + 1);
-    let high = of_metas.chain(of_lost).fold(of_base, u64::max).min(pages.count());
-    let known = PageSet::new(high);
-    let cover = |first: u64, count: u64| {
-        for page in first..first.saturating_add(count).min(high) {
+    let lost_meta_limit = (pages.metas().len() == 1).then(last_byte).flatten();
+    let lost_meta_limit = lost_meta_limit.map(|offset| (offset / pages.page_size()) as u64 + 1);
+    let page_limit =
+        meta_limits.chain(lost_meta_limit).fold(tree_limit, u64::max).min(pages.count());
+
+    let known = PageSet::new(page_limit);
+    let mark_known = |first: u64, count: u64| {
+        for page in first..first.saturating_add(count).min(page_limit) {
             known.insert(PageId(page));
         }
     };
-    cover(0, 2);
-    lost_root.iter().for_each(|gap| cover(gap.page.0, 1));
-    candidates.iter().for_each(|found| cover(found.page.0, u64::from(found.pages)));
+    mark_known(0, 2);
+    lost_root.iter().for_each(|gap| mark_known(gap.page.0, 1));
+    candidates.iter().for_each(|found| mark_known(found.page.0, u64::from(found.pages)));
+
     let is_reached =
-        |page| [base, older].into_iter().flatten().any(|tree| tree.reached.contains(page));
+        |page| [main_tree, older].into_iter().flatten().any(|tree| tree.reached.contains(page));
     let mut page = 2;
-    while page < high {
-        let count = match structural(pages, PageId(page), high) {
+    while page < page_limit {
+        let count = match recordless_pages(pages, PageId(page), page_limit) {
             0 => u64::from(is_reached(PageId(page))),
             count => count,
         };
-        cover(page, count);
+        mark_known(page, count);
         page = page.saturating_add(count.max(1));
     }
     Census { known }
 }
 
-/// Returns the number of pages that the freelist, empty leaf or branch at `page` occupies. These contain no records.
-/// Returns 0 if there is none.
-fn structural(pages: &Pages<'_>, page: PageId, high: u64) -> u64 {
+/// Returns the number of pages that the freelist, empty leaf or branch at `page` occupies. These
+/// contain no records. Returns 0 if there is none.
+fn recordless_pages(pages: &Pages<'_>, page: PageId, page_limit: u64) -> u64 {
     let Some(header) = pages.header(page).filter(|header| header.id == page.0) else { return 0 };
-    let holds_none = match header.flags.0 {
+    let has_no_records = match header.flags.0 {
         layout::FLAG_FREELIST => true,
         layout::FLAG_LEAF => header.count == 0,
-        layout::FLAG_BRANCH => matches!(pages.node(page, high), Some(NodeAt::Branch(_))),
+        layout::FLAG_BRANCH => matches!(pages.node(page, page_limit), Some(NodeAt::Branch(_))),
         _ => false,
     };
-    if holds_none { u64::from(header.overflow) + 1 } else { 0 }
+    if has_no_records { u64::from(header.overflow) + 1 } else { 0 }
 }
