@@ -9,13 +9,13 @@ use std::{
 use sha2::{Digest as _, Sha256};
 use siphasher::sip::SipHasher13;
 
-/// How to redact the keys that clients wrote, in records and in the permissions of roles.
+/// Selects how to redact the keys that clients wrote, in records and in the permissions of roles.
 #[derive(Clone, Debug, Default)]
 pub enum Keys {
-    /// Keep them.
+    /// The keys are copied unchanged.
     #[default]
     Keep,
-    /// Replace them.
+    /// The keys are replaced by this mapping.
     Replace(KeyMap),
 }
 
@@ -87,9 +87,10 @@ const WELL_KNOWN: [&[u8]; 62] = [
 
 /// Replaces keys, but preserves their lengths, separators, types of characters and common prefixes.
 ///
-/// Letters are replaced by letters and digits by digits; other ASCII bytes stay. The replacement of a byte depends on
-/// the bytes before it in its path segment and on a secret. Therefore equal prefixes stay equal and different keys
-/// stay different, but only someone who knows the secret can test guesses. The order of keys changes.
+/// Letters are replaced by letters and digits by digits; other ASCII bytes stay. The replacement of
+/// a byte depends on the bytes before it in its path segment and on a secret. Therefore equal
+/// prefixes stay equal and different keys stay different, but only someone who knows the secret can
+/// test guesses. The order of keys changes.
 #[derive(Clone)]
 pub struct KeyMap {
     secret: (u64, u64),
@@ -127,25 +128,28 @@ impl KeyMap {
             if WELL_KNOWN.binary_search(&&*segment).is_ok() {
                 continue;
             }
-            // The mapping of segments is a bijection, but no segment may become a well-known word. Applying it again
-            // until the result is not one keeps it a bijection on all other segments, and always ends, at the latest
-            // at the original segment.
-            self.segment(segment);
+            // The mapping of segments is a bijection, but no segment may become a well-known word.
+            // Applying it again until the result is not one keeps it a bijection on all other
+            // segments, and always ends, at the latest at the original segment.
+            self.replace_segment(segment);
             while WELL_KNOWN.binary_search(&&*segment).is_ok() {
-                self.segment(segment);
+                self.replace_segment(segment);
             }
         }
     }
 
-    fn segment(&self, segment: &mut [u8]) {
+    /// Rotates each letter and digit within its alphabet, by an amount that depends on the secret
+    /// and on the original bytes before it.
+    fn replace_segment(&self, segment: &mut [u8]) {
         let mut state = 0;
         for byte in segment {
             let mut hasher = SipHasher13::new_with_keys(self.secret.0, self.secret.1);
             hasher.write_u64(state);
-            let random = hasher.finish();
+            let shift = hasher.finish();
             hasher.write_u8(*byte);
             state = hasher.finish();
-            let (first, among) = match *byte {
+
+            let (first, alphabet_len) = match *byte {
                 b'a'..=b'z' => (b'a', 26),
                 b'A'..=b'Z' => (b'A', 26),
                 b'0'..=b'9' => (b'0', 10),
@@ -153,8 +157,8 @@ impl KeyMap {
                 0x80..=0xbf => (*byte & 0xf0, 16),
                 _ => continue,
             };
-            let turned = (u64::from(*byte - first) + random % among) % among;
-            *byte = first + u8::try_from(turned).unwrap_or_default();
+            let rotated = (u64::from(*byte - first) + shift % alphabet_len) % alphabet_len;
+            *byte = first + u8::try_from(rotated).unwrap_or_default();
         }
     }
 }

@@ -47,31 +47,34 @@ pub(super) const ROLE: &[(u32, Field)] = &[
     (2, Field::Message(&[(1, Field::Number), (2, Field::Key), (3, Field::Key)])),
 ];
 
-/// Number of bytes to keep of the first field that cannot be parsed: enough for its tag and a length.
-const BROKEN: usize = 6;
+/// Number of bytes to keep of the first field that cannot be parsed: enough for its tag and a
+/// length.
+const BROKEN_FIELD_BYTES: usize = 6;
 
-/// Adds the operations for the message `bytes`, which begins at `base`. `sound` says whether it can be decoded; if
-/// not, only the bytes between its values stay. Parsing stops at a group, because etcd never writes one.
-pub(super) fn message(
+/// Adds the operations for the message `bytes`, which begins at the offset `base` of its page.
+/// `is_decodable` says whether it can be decoded; if not, only the bytes between its values stay.
+/// Parsing stops at a group, because etcd never writes one.
+pub(super) fn add_message_ops(
     bytes: &[u8],
     base: usize,
     schema: &[(u32, Field)],
-    sound: bool,
+    is_decodable: bool,
     ops: &mut Ops,
 ) {
-    let mut kept = 0;
+    let mut handled_to = 0;
     for span in spans(bytes) {
         let span = match span {
             Ok(span) if span.kind != SpanKind::Group => span,
             _ => {
-                let broken = bytes.len().min(kept + BROKEN);
-                ops.push(Op::Keep, shifted(kept..broken, base));
-                ops.push(Op::Words, shifted(broken..bytes.len(), base));
+                let kept_end = bytes.len().min(handled_to + BROKEN_FIELD_BYTES);
+                ops.push(Op::Keep, shifted(handled_to..kept_end, base));
+                ops.push(Op::Filler, shifted(kept_end..bytes.len(), base));
                 return;
             }
         };
+
         let field = schema.iter().find(|(number, _)| *number == span.field);
-        let field = field.map(|(_, field)| *field).filter(|_| sound);
+        let field = field.map(|(_, field)| *field).filter(|_| is_decodable);
         let op = match (span.kind, field) {
             (SpanKind::Varint, Some(Field::Number)) => Op::Keep,
             (SpanKind::Varint, _) => Op::ZeroVarint,
@@ -79,21 +82,21 @@ pub(super) fn message(
             (SpanKind::Bytes, Some(Field::Key)) => Op::Key,
             (SpanKind::Bytes, Some(Field::Name)) => Op::Keep,
             (SpanKind::Bytes, Some(Field::Message(schema))) => {
-                ops.push(Op::Keep, shifted(kept..span.value.start, base));
-                kept = span.value.end;
+                ops.push(Op::Keep, shifted(handled_to..span.value.start, base));
+                handled_to = span.value.end;
                 let inner = bytes.get(span.value.clone()).unwrap_or_default();
-                message(inner, base + span.value.start, schema, sound, ops);
+                add_message_ops(inner, base + span.value.start, schema, is_decodable, ops);
                 continue;
             }
-            (SpanKind::Bytes, _) => Op::Words,
+            (SpanKind::Bytes, _) => Op::Filler,
         };
         if op != Op::Keep {
-            ops.push(Op::Keep, shifted(kept..span.value.start, base));
+            ops.push(Op::Keep, shifted(handled_to..span.value.start, base));
             ops.push(op, shifted(span.value.clone(), base));
-            kept = span.value.end;
+            handled_to = span.value.end;
         }
     }
-    ops.push(Op::Keep, shifted(kept..bytes.len(), base));
+    ops.push(Op::Keep, shifted(handled_to..bytes.len(), base));
 }
 
 fn shifted(range: Range<usize>, by: usize) -> Range<usize> {

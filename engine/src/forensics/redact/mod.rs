@@ -1,12 +1,13 @@
-//! Copies a database without its contents, so that it can be attached to a bug report. Structure, sizes and revisions
-//! stay the same.
+//! Copies a database without its contents, so that it can be attached to a bug report. Structure,
+//! sizes and revisions stay the same.
 //!
-//! Only bytes whose structure was recognised are copied; everything else is replaced. `survey` determines what each
-//! page contains, from the tree or, for pages that no tree reaches, from their content. `page` starts with an empty
-//! page and copies what `record` allows. An unforeseen case is therefore never copied.
+//! Only bytes whose structure was recognised are copied; everything else is replaced. `survey`
+//! determines what each page contains, from the tree or, for pages that no tree reaches, from their
+//! content. `page` starts with an empty page and copies what `record` allows. An unforeseen case is
+//! therefore never copied.
 //!
-//! A replacement depends only on the position and length of the data, never on its content. Keys stay, or are
-//! replaced by a keyed mapping that preserves their shape: see [`Keys`].
+//! A replacement depends only on the position and length of the data, never on its content. Keys
+//! stay, or are replaced by a keyed mapping that preserves their shape: see [`Keys`].
 //!
 //! Start reading at [`redact_file`].
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use prost::Message as _;
 
 use super::{
-    message::{ALARM, Field, KEY_VALUE, LEASE, ROLE, USER, message},
+    message::{ALARM, Field, KEY_VALUE, LEASE, ROLE, USER, add_message_ops},
     survey::Class,
 };
 use crate::{
@@ -19,8 +19,8 @@ use crate::{
 pub(super) enum Op {
     /// Copy them.
     Keep,
-    /// Replace them by a text.
-    Words,
+    /// Replace them by the filler text.
+    Filler,
     /// Replace them by zeros.
     Zero,
     /// Replace a varint by zero, encoded in the same number of bytes.
@@ -34,140 +34,147 @@ pub(super) enum Op {
 /// The operations for a page. Bytes without an operation are not copied.
 #[derive(Debug, Default)]
 pub(super) struct Ops {
-    list: Vec<(Op, Range<usize>)>,
+    intact: Vec<(Op, Range<usize>)>,
     /// Operations for records that cannot be decoded. Those for intact records take precedence.
     broken: Vec<(Op, Range<usize>)>,
+    /// Whether new operations are added to `broken`.
     into_broken: bool,
 }
 
 impl Ops {
     pub(super) fn push(&mut self, op: Op, range: Range<usize>) {
         if !range.is_empty() {
-            if self.into_broken { &mut self.broken } else { &mut self.list }.push((op, range));
+            if self.into_broken { &mut self.broken } else { &mut self.intact }.push((op, range));
         }
     }
 
-    /// Returns the operations in the order in which to apply them. Replacements come last, so that bytes which two
-    /// records claim are replaced.
+    /// Returns the operations in the order in which to apply them. Those of intact records come
+    /// last, and among these the replacements, so that bytes which two intact records claim are
+    /// replaced.
     pub(super) fn in_order(&self) -> impl Iterator<Item = &(Op, Range<usize>)> {
         let keeps = |(op, _): &&(Op, Range<usize>)| *op == Op::Keep;
         let replaces = move |op: &&(Op, Range<usize>)| !keeps(op);
         let broken = self.broken.iter().filter(replaces).chain(self.broken.iter().filter(keeps));
-        broken.chain(self.list.iter().filter(keeps)).chain(self.list.iter().filter(replaces))
+        broken.chain(self.intact.iter().filter(keeps)).chain(self.intact.iter().filter(replaces))
     }
 }
 
-/// An element of a leaf: its key and value, and their offsets in the page.
+/// An element of a leaf: its key, its value, and the offset of the key in the page. The value
+/// directly follows the key.
 #[derive(Clone, Copy)]
 pub(super) struct Element<'a> {
     pub(super) key: &'a [u8],
     pub(super) value: &'a [u8],
-    pub(super) at: usize,
+    pub(super) key_offset: usize,
 }
 
 /// Maximum length in bytes of the name of a bucket, user or role.
-const NAME: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 
 /// Adds the operations for a record of a bucket of class `class`.
-pub(super) fn record(class: Class, element: &Element<'_>, ops: &mut Ops) {
-    let Element { key, value, at } = *element;
-    let class = if class == Class::Unknown { guess(element) } else { class };
-    let value_at = at + key.len();
-    let Some(what) = value_of(class, key, value) else {
+pub(super) fn add_record_ops(class: Class, element: &Element<'_>, ops: &mut Ops) {
+    let Element { key, value, key_offset } = *element;
+    let class = if class == Class::Unknown { guess_class(element) } else { class };
+    let value_offset = key_offset + key.len();
+    let Some(kind) = value_kind(class, key, value) else {
         ops.into_broken = true;
-        broken(class, element, ops);
+        add_broken_record_ops(class, element, ops);
         ops.into_broken = false;
         return;
     };
+
     if class == Class::Alarm {
         // In this bucket, the key contains the message.
-        message(key, at, ALARM, AlarmMember::decode(key).is_ok(), ops);
+        add_message_ops(key, key_offset, ALARM, AlarmMember::decode(key).is_ok(), ops);
     } else {
-        ops.push(key_op(class, key), at..value_at);
+        ops.push(key_op(class, key), key_offset..value_offset);
     }
-    match what {
-        Value::Message(schema) => message(value, value_at, schema, true, ops),
-        Value::Bytes(op) => ops.push(op, value_at..value_at + value.len()),
+    match kind {
+        ValueKind::Message(schema) => add_message_ops(value, value_offset, schema, true, ops),
+        ValueKind::Bytes(op) => ops.push(op, value_offset..value_offset + value.len()),
     }
 }
 
-enum Value {
+/// How to redact a value: field by field, or with one operation for all of its bytes.
+enum ValueKind {
     Message(&'static [(u32, Field)]),
     Bytes(Op),
 }
 
-/// Returns the type of the record's value, or `None` if the record is damaged or does not belong to this class.
-fn value_of(class: Class, key: &[u8], value: &[u8]) -> Option<Value> {
+/// Returns the type of the record's value, or `None` if the record is damaged or does not belong to
+/// this class.
+fn value_kind(class: Class, key: &[u8], value: &[u8]) -> Option<ValueKind> {
     let name = |name: &str| key == name.as_bytes();
     Some(match class {
         Class::Key => {
             RecordKey::parse(key).ok()?;
             KeyValueRef::decode(value).ok()?;
-            Value::Message(KEY_VALUE)
+            ValueKind::Message(KEY_VALUE)
         }
         Class::Lease => {
             leasepb::Lease::decode(value).ok()?;
-            Value::Message(LEASE)
+            ValueKind::Message(LEASE)
         }
         Class::Users => {
             authpb::User::decode(value).ok()?;
-            Value::Message(USER)
+            ValueKind::Message(USER)
         }
         Class::Roles => {
             authpb::Role::decode(value).ok()?;
-            Value::Message(ROLE)
+            ValueKind::Message(ROLE)
         }
-        Class::Alarm => Value::Bytes(Op::Words),
-        Class::Members => Value::Bytes(json_or_words(value)),
-        Class::Removed if value == b"removed" => Value::Bytes(Op::Keep),
-        Class::Meta if name(meta::CONSISTENT_INDEX) || name(meta::TERM) => number(value, 8),
-        Class::Auth if name(auth::REVISION) => number(value, 8),
-        Class::Auth if name(auth::ENABLED) => number(value, 1),
-        Class::Meta if name(meta::CONF_STATE) => Value::Bytes(json_or_words(value)),
+        Class::Alarm => ValueKind::Bytes(Op::Filler),
+        Class::Members => ValueKind::Bytes(json_or_filler(value)),
+        Class::Removed if value == b"removed" => ValueKind::Bytes(Op::Keep),
+        Class::Meta if name(meta::CONSISTENT_INDEX) || name(meta::TERM) => keep_if_len(value, 8),
+        Class::Auth if name(auth::REVISION) => keep_if_len(value, 8),
+        Class::Auth if name(auth::ENABLED) => keep_if_len(value, 1),
+        Class::Meta if name(meta::CONF_STATE) => ValueKind::Bytes(json_or_filler(value)),
         Class::Meta if name(meta::SCHEDULED_COMPACT) || name(meta::FINISHED_COMPACT) => {
-            Value::Bytes(if is_revision(value) { Op::Keep } else { Op::Words })
+            ValueKind::Bytes(if is_revision(value) { Op::Keep } else { Op::Filler })
         }
-        Class::Meta if name(meta::STORAGE_VERSION) => version(value),
-        Class::Cluster if name(meta::CLUSTER_VERSION) => version(value),
+        Class::Meta if name(meta::STORAGE_VERSION) => keep_if_version(value),
+        Class::Cluster if name(meta::CLUSTER_VERSION) => keep_if_version(value),
         // These are versions in JSON, which only servers write.
         Class::Cluster if name(meta::DOWNGRADE) => {
-            let plain = value.len() <= 64 && json_or_words(value) == Op::Json;
-            Value::Bytes(if plain { Op::Keep } else { Op::Words })
+            let is_plausible = value.len() <= 64 && json_or_filler(value) == Op::Json;
+            ValueKind::Bytes(if is_plausible { Op::Keep } else { Op::Filler })
         }
-        _ => Value::Bytes(Op::Words),
+        _ => ValueKind::Bytes(Op::Filler),
     })
 }
 
 /// Returns whether this is an intact record of the bucket `key`.
 pub(super) fn is_record(element: &Element<'_>) -> bool {
-    value_of(Class::Key, element.key, element.value).is_some()
+    value_kind(Class::Key, element.key, element.value).is_some()
 }
 
 /// Adds the operations for a record that cannot be decoded. Enough of it stays to show the cause.
-fn broken(class: Class, element: &Element<'_>, ops: &mut Ops) {
-    let Element { key, value, at } = *element;
-    let value_at = at + key.len();
-    ops.push(key_op(class, key), at..value_at);
+fn add_broken_record_ops(class: Class, element: &Element<'_>, ops: &mut Ops) {
+    let Element { key, value, key_offset } = *element;
+    let value_offset = key_offset + key.len();
+    ops.push(key_op(class, key), key_offset..value_offset);
     let schema = match class {
         Class::Key => KEY_VALUE,
         Class::Lease => LEASE,
         Class::Users => USER,
         Class::Roles => ROLE,
-        _ => return ops.push(Op::Words, value_at..value_at + value.len()),
+        _ => return ops.push(Op::Filler, value_offset..value_offset + value.len()),
     };
-    message(value, value_at, schema, false, ops);
+    add_message_ops(value, value_offset, schema, false, ops);
 }
 
-/// Returns the operation for the key of a leaf or branch element.
+/// Returns the operation for the key of a leaf or branch element. A key is only kept if it has the
+/// format that its class requires.
 pub(super) fn key_op(class: Class, key: &[u8]) -> Op {
-    let stays = match class {
+    let is_kept = match class {
         Class::Key => is_revision(key),
         Class::Lease => key.len() == 8,
         Class::Members | Class::Removed => key.len() <= 16 && key.iter().all(u8::is_ascii_hexdigit),
         Class::Meta | Class::Cluster | Class::Auth => {
             SETTINGS.iter().any(|name| key == name.as_bytes())
         }
-        Class::Buckets | Class::Users | Class::Roles => key.len() <= NAME,
+        Class::Buckets | Class::Users | Class::Roles => key.len() <= MAX_NAME_BYTES,
         Class::Other => true,
         Class::Alarm => return Op::Zero,
         Class::Unknown => {
@@ -176,11 +183,11 @@ pub(super) fn key_op(class: Class, key: &[u8]) -> Op {
         }
         Class::Freelist => false,
     };
-    if stays { Op::Keep } else { Op::Words }
+    if is_kept { Op::Keep } else { Op::Filler }
 }
 
-/// Returns whether `key` is a revision, or a revision with one damaged byte. Revisions are small numbers in many
-/// bytes.
+/// Returns whether `key` is a revision, or a revision with one damaged byte. Revisions are small
+/// numbers in many bytes.
 fn is_revision(key: &[u8]) -> bool {
     let length = revision::REVISION_LEN;
     RecordKey::parse(key).is_ok()
@@ -188,21 +195,22 @@ fn is_revision(key: &[u8]) -> bool {
             && key.iter().filter(|byte| **byte == 0).count() >= 6)
 }
 
-fn number(value: &[u8], len: usize) -> Value {
-    Value::Bytes(if value.len() == len { Op::Keep } else { Op::Words })
+fn keep_if_len(value: &[u8], len: usize) -> ValueKind {
+    ValueKind::Bytes(if value.len() == len { Op::Keep } else { Op::Filler })
 }
 
-fn version(value: &[u8]) -> Value {
-    let plain = value.len() <= 20 && value.first().is_some_and(u8::is_ascii_digit);
-    Value::Bytes(if plain { Op::Keep } else { Op::Words })
+/// Keeps a short value that begins with a digit, such as `3.6.0`.
+fn keep_if_version(value: &[u8]) -> ValueKind {
+    let is_plausible = value.len() <= 20 && value.first().is_some_and(u8::is_ascii_digit);
+    ValueKind::Bytes(if is_plausible { Op::Keep } else { Op::Filler })
 }
 
-fn json_or_words(value: &[u8]) -> Op {
-    if value.starts_with(b"{") { Op::Json } else { Op::Words }
+fn json_or_filler(value: &[u8]) -> Op {
+    if value.starts_with(b"{") { Op::Json } else { Op::Filler }
 }
 
 /// Guesses the class of a record on a page that no tree reaches.
-fn guess(element: &Element<'_>) -> Class {
+fn guess_class(element: &Element<'_>) -> Class {
     let Element { key, value, .. } = *element;
     let named = |name: &str| key == name.as_bytes();
     if RecordKey::parse(key).is_ok() {
@@ -217,12 +225,14 @@ fn guess(element: &Element<'_>) -> Class {
     if SETTINGS.iter().any(|name| named(name)) {
         return Class::Meta;
     }
+
     let id = (key.len() == 8).then(|| Raw::new(key).u64_be(0)).flatten();
     if id.is_some_and(|id| {
         leasepb::Lease::decode(value).is_ok_and(|lease| lease.id.cast_unsigned() == id)
     }) {
         return Class::Lease;
     }
+
     if key_op(Class::Members, key) == Op::Keep {
         if value == b"removed" {
             return Class::Removed;

@@ -13,7 +13,7 @@ use crate::{
     keyspace::schema::bucket,
 };
 
-/// The class of the records on a page.
+/// The class of the records on a page, which usually names their bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Class {
@@ -68,6 +68,7 @@ pub(super) struct Segment {
     pub(super) view: View,
 }
 
+/// How to render a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum View {
     /// A meta page.
@@ -80,8 +81,9 @@ pub(super) enum View {
     Blank,
 }
 
-/// Maximum length in bytes of consecutive pages to treat as one, to limit the cost of a damaged header.
-const LONGEST: u64 = 1 << 30;
+/// Maximum length in bytes of consecutive pages to treat as one, to limit the cost of a damaged
+/// header.
+const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 
 /// What is known about every page.
 pub(super) struct Survey<'a> {
@@ -89,7 +91,7 @@ pub(super) struct Survey<'a> {
     page_size: u64,
     /// Number of complete pages in the file, including those after the high water mark.
     pages: u64,
-    /// The class of each page that begins a page of a tree.
+    /// The class of each page. Overflow pages stay `Unknown`.
     classes: Vec<Class>,
     /// Pages that something refers to but that cannot be read.
     suspects: Vec<PageId>,
@@ -99,8 +101,8 @@ impl<'a> Survey<'a> {
     /// Examines every page that the trees of both metas reach.
     ///
     /// # Errors
-    /// If this is not a bbolt file, or the work was interrupted. A file without a valid meta is accepted if enough of
-    /// its pages have the right page number.
+    /// If this is not a bbolt file, or the work was interrupted. A file without a valid meta is
+    /// accepted if enough of its pages have the right page number.
     pub(super) fn new(
         file: &'a [u8],
         limits: Limits,
@@ -113,6 +115,7 @@ impl<'a> Survey<'a> {
         let pages = file.len() as u64 / page_size;
         let classes = vec![Class::Unknown; usize::try_from(pages).unwrap_or(0)];
         let mut survey = Self { file, page_size, pages, classes, suspects: Vec::new() };
+
         if let Some(db) = db {
             let active = *db.meta();
             let older = db.metas().slots.iter().flatten().find(|meta| meta.slot != active.slot);
@@ -120,7 +123,7 @@ impl<'a> Survey<'a> {
                 survey.walk(&db, meta.root, progress)?;
                 if let Some(id) = meta.freelist {
                     match db.page(id) {
-                        Ok(_) => survey.claim(id, Class::Freelist),
+                        Ok(_) => survey.claim_page(id, Class::Freelist),
                         Err(_) => survey.suspects.push(id),
                     }
                 }
@@ -141,7 +144,8 @@ impl<'a> Survey<'a> {
         class.copied().unwrap_or(Class::Unknown)
     }
 
-    fn claim(&mut self, id: PageId, class: Class) {
+    /// Assigns `class` to the page `id`, unless it already has one.
+    fn claim_page(&mut self, id: PageId, class: Class) {
         if let Some(known) = usize::try_from(id.0).ok().and_then(|id| self.classes.get_mut(id))
             && *known == Class::Unknown
         {
@@ -149,7 +153,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Visits each page once. A page that two buckets share belongs to the first one.
+    /// Assigns a class to each page below `root`. Each page is visited once, so a page that two
+    /// buckets share belongs to the first one.
     fn walk(
         &mut self,
         db: &Db<'a>,
@@ -170,7 +175,7 @@ impl<'a> Survey<'a> {
                 }
                 continue;
             };
-            self.claim(id, class);
+            self.claim_page(id, class);
             match page.node() {
                 Ok(Node::Branch(branch)) => {
                     for index in (0..branch.count()).rev() {
@@ -181,7 +186,7 @@ impl<'a> Survey<'a> {
                     }
                 }
                 Ok(Node::Leaf(leaf)) if matches!(class, Class::Buckets | Class::Other) => {
-                    buckets(db, class, &leaf, 0, &mut |id, class| {
+                    for_each_bucket_root(db, class, &leaf, 0, &mut |id, class| {
                         pending.push((id, class, depth + 1));
                     });
                 }
@@ -191,41 +196,46 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Returns the pages that begin at `page`.
+    /// Returns the segment that begins at `page`: a tree page with its overflow pages, or any other
+    /// single page.
     pub(super) fn segment(&self, page: u64) -> Segment {
-        let one = |view| Segment { first: page, pages: 1, view };
+        let single_page = |view| Segment { first: page, pages: 1, view };
         if page < 2 {
-            return one(View::Meta);
+            return single_page(View::Meta);
         }
         let class = self.class(page);
         let header = self.header(page);
-        let Some(header) = header else { return one(View::Blank) };
+        let Some(header) = header else { return single_page(View::Blank) };
         if class == Class::Unknown && header.id != page {
-            let suspect = self.suspects.binary_search(&PageId(page)).is_ok();
-            return one(if suspect { View::Header } else { View::Blank });
+            let is_suspect = self.suspects.binary_search(&PageId(page)).is_ok();
+            return single_page(if is_suspect { View::Header } else { View::Blank });
         }
-        let tree = matches!(
+
+        let is_tree_page = matches!(
             header.flags.0,
             layout::FLAG_BRANCH | layout::FLAG_LEAF | layout::FLAG_FREELIST
         );
-        if !tree {
-            return one(View::Header);
+        if !is_tree_page {
+            return single_page(View::Header);
         }
-        let wanted = 1 + u64::from(header.overflow);
-        let longest = (LONGEST / self.page_size).min(self.pages - page);
+
+        let claimed_pages = 1 + u64::from(header.overflow);
+        let max_pages = (MAX_SEGMENT_BYTES / self.page_size).min(self.pages - page);
         let mut pages = 1;
-        while pages < wanted.min(longest) && !self.begins(class, page + pages) {
+        while pages < claimed_pages.min(max_pages) && !self.begins_other_page(class, page + pages) {
             pages += 1;
         }
         Segment { first: page, pages, view: View::Tree(class) }
     }
 
-    /// Returns whether another page begins at `page`, inside the range that a page of class `class` claims.
-    fn begins(&self, class: Class, page: u64) -> bool {
+    /// Returns whether another page begins at `page`, inside the range that a page of class `class`
+    /// claims.
+    fn begins_other_page(&self, class: Class, page: u64) -> bool {
         if self.class(page) != Class::Unknown {
             return true;
         }
-        // A page that the tree does not reach may have been reused in part. One that it does reach is unchanged.
+        // A page that the tree does not reach may have been reused in part. One that it does reach
+        // is unchanged.
         class == Class::Unknown
             && self.header(page).is_some_and(|header| header.id == page && header.flags.is_known())
     }
@@ -260,38 +270,41 @@ fn header(file: &[u8], page_size: u64, page: u64) -> Option<PageHeader> {
     PageHeader::parse(Raw::new(Raw::new(file).slice(offset, layout::PAGE_HEADER)?))
 }
 
-/// Calls `each` for the root page of every bucket in `leaf`, including those in its inline buckets.
-fn buckets<'a>(
+/// Calls `on_root` for the root page of every bucket in `leaf`, including those in its inline
+/// buckets.
+fn for_each_bucket_root<'a>(
     db: &Db<'a>,
     class: Class,
     leaf: &Leaf<'a>,
     depth: usize,
-    tell: &mut dyn FnMut(PageId, Class),
+    on_root: &mut dyn FnMut(PageId, Class),
 ) {
     let nested = |item: &Item<'a>| Bucket::from_item(*db, item).ok().map(|found| found.root());
     for item in leaf.items().take(leaf.disjoint()).flatten().filter(Item::is_bucket) {
         let class = Class::of(class, item.key);
         match nested(&item) {
-            Some(Root::Page(id)) => tell(id, class),
+            Some(Root::Page(id)) => on_root(id, class),
             Some(Root::Inline(leaf)) if depth < db.limits().max_depth => {
-                buckets(db, class, &leaf, depth + 1, tell);
+                for_each_bucket_root(db, class, &leaf, depth + 1, on_root);
             }
             _ => {}
         }
     }
 }
 
-/// Returns the page size with which most headers have the right page number, or `None` if hardly any do.
+/// Returns the page size from 1 to 64 KiB with which most headers have the right page number, or
+/// `None` if fewer than one page in 64 has such a header.
 fn guessed_page_size(file: &[u8]) -> Option<u64> {
-    let named = |size: u64| {
+    let count_valid_headers = |size: u64| {
         let pages = file.len() as u64 / size;
-        let own = |page: &u64| {
+        let has_own_id = |page: &u64| {
             header(file, size, *page)
                 .is_some_and(|header| header.id == *page && header.flags.is_known())
         };
-        ((2..pages).filter(own).count() as u64, size)
+        ((2..pages).filter(has_own_id).count() as u64, size)
     };
     let sizes = (10..=16).map(|shift| 1_u64 << shift);
-    let (count, size) = sizes.map(named).max_by_key(|(count, size)| (*count, *size))?;
+    let (count, size) =
+        sizes.map(count_valid_headers).max_by_key(|(count, size)| (*count, *size))?;
     (count > 0 && count >= file.len() as u64 / size / 64).then_some(size)
 }

@@ -27,9 +27,9 @@ use crate::{
 };
 
 /// Maximum number of ranges of blanked pages to report.
-const TOLD: usize = 1000;
+const MAX_BLANKED_RANGES: usize = 1000;
 
-/// Why no copy was written.
+/// The reason why no copy was written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -61,19 +61,20 @@ pub enum Error {
 
 bolt::from_read_error!(Error);
 
-/// The copy, and how it compares with the original.
+/// Describes the copy, and how it compares with the original.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redacted {
     /// Size of the copy in bytes, which equals that of the original.
     pub bytes: u64,
-    /// SHA-256 of the copied database; `None` unless this is a snapshot whose digest was right.
+    /// SHA-256 of the copied database; `None` unless this is a snapshot whose digest was correct.
     pub digest: Option<Digest>,
-    /// The first thousand ranges of pages that could not be recognised. The copy has at most their headers.
+    /// The first thousand ranges of pages that could not be recognised. The copy has at most their
+    /// headers.
     pub blanked: Vec<Range<u64>>,
     /// Number of all such pages.
     pub blanked_pages: u64,
-    /// Findings of the original, except those about its digest. If the original cannot be opened, the only finding
-    /// says why.
+    /// Findings of the original, except those about its digest. If the original cannot be opened,
+    /// the only finding says why.
     pub findings: Vec<Finding>,
     /// Findings that only the original has.
     pub lost: Vec<Finding>,
@@ -83,15 +84,15 @@ pub struct Redacted {
     pub damaged: bool,
 }
 
-/// Writes the redacted copy of `image` to the file `target`, syncs and verifies it, and compares its findings with
-/// those of the original. `access` is how to read the copy back. The caller must publish the copy after checking that
-/// the original did not change.
+/// Writes the redacted copy of `image` to the file `target`, syncs and verifies it, and compares
+/// its findings with those of the original. `access` is how to read the copy back. The caller must
+/// publish the copy after checking that the original did not change.
 ///
-/// The copy of a snapshot has a right digest if the original has one, and otherwise a wrong one.
+/// The copy of a snapshot has a correct digest if the original has one, and otherwise a wrong one.
 ///
 /// # Errors
-/// If this is not a bbolt file, there is too little free space, a system call fails, or the caller stopped the
-/// operation.
+/// If this is not a bbolt file, there is too little free space, a system call fails, or the caller
+/// stopped the operation.
 pub fn redact_file(
     image: &Image<'_>,
     keys: &Keys,
@@ -100,7 +101,7 @@ pub fn redact_file(
     progress: &dyn Progress,
 ) -> Result<Staged<Redacted>, Error> {
     let survey = Survey::new(image.database(), Limits::default(), progress)?;
-    let size_bytes = length(image);
+    let size_bytes = file_len(image);
     let target = staging::Target::find(target)?;
     let path = target.require_file()?;
     Space::of([(&Filesystem::of(path), size_bytes)]).iter().try_for_each(Space::check)?;
@@ -110,17 +111,18 @@ pub fn redact_file(
     let mut file =
         Bulk::new(stage.handle(), size_bytes).map_err(IoError::at("open", stage.path()))?;
 
-    // Each of the two hashes a whole file on one core. Only the trailer depends on the verification.
+    // Writing and verifying each hash a whole file on one core. Only the trailer depends on the
+    // verification.
     let (written, original) = parallel::join(
         || write_database(image, &survey, keys, &mut file, progress),
-        || foreseen(image, &survey, &CancellationOnly(progress)),
+        || examine_original(image, &survey, &CancellationOnly(progress)),
     );
-    let (before, mut redacted) = original?;
+    let (of_original, mut redacted) = original?;
     let hasher = written.map_err(|error| match error {
-        Stopped::Io(source) => Error::Io(IoError::at("write", stage.path())(source)),
-        Stopped::Interrupted(interrupted) => interrupted.into(),
+        WriteError::Io(source) => Error::Io(IoError::at("write", stage.path())(source)),
+        WriteError::Interrupted(interrupted) => interrupted.into(),
     })?;
-    redacted.digest = write_trailer(image, hasher.digest(), before.digest_right, &mut file)
+    redacted.digest = write_trailer(image, hasher.digest(), of_original.is_digest_valid, &mut file)
         .map_err(IoError::at("write", stage.path()))?;
     file.finish().map_err(IoError::at("write", stage.path()))?;
     progress.step(Step::Sync, stage.path());
@@ -130,11 +132,13 @@ pub fn redact_file(
     let copy = Source::open_file(stage.handle(), stage.path(), access)?.private();
     // The checkpoints let all threads hash the copy, and cannot change the result.
     source::read_in_blocks(copy.bytes(), true);
-    let after =
-        judged(&Image::split(copy.bytes()).with_sha256_checkpoints(hasher.states()), progress)?;
+    let of_copy = verify_image(
+        &Image::split(copy.bytes()).with_sha256_checkpoints(hasher.states()),
+        progress,
+    )?;
     copy.check()?;
-    if after.damaged && !before.damaged {
-        let first = after.findings.into_iter().find(|found| found.severity == Severity::Damage);
+    if of_copy.damaged && !of_original.damaged {
+        let first = of_copy.findings.into_iter().find(|found| found.severity == Severity::Damage);
         let unknown = || {
             Finding::damage(
                 Code::Digest,
@@ -144,24 +148,26 @@ pub fn redact_file(
         };
         return Err(Error::NotSound { finding: Box::new(first.unwrap_or_else(unknown)) });
     }
-    let same = |a: &Finding, b: &Finding| match keys {
+
+    let is_same = |a: &Finding, b: &Finding| match keys {
         Keys::Keep => a == b,
         // The messages contain keys, so they differ.
         Keys::Replace(_) => (a.severity, a.code, &a.place) == (b.severity, b.code, &b.place),
     };
-    let missing = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
+    let missing_findings = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
         let order = |a: &Finding, b: &Finding| (&a.place, a.code).cmp(&(&b.place, b.code));
         let mut sorted: Vec<&Finding> = among.iter().collect();
         sorted.stable_sort_by(|a, b| order(a, b));
         let is_among = |finding: &&Finding| {
             let start = sorted.partition_point(|other| order(other, finding).is_lt());
             let near = sorted.iter().skip(start);
-            near.take_while(|other| order(other, finding).is_eq()).any(|other| same(other, finding))
+            near.take_while(|other| order(other, finding).is_eq())
+                .any(|other| is_same(other, finding))
         };
         from.iter().filter(|finding| !is_among(finding)).cloned().collect()
     };
-    redacted.lost = missing(&before.findings, &after.findings);
-    redacted.gained = missing(&after.findings, &before.findings);
+    redacted.lost = missing_findings(&of_original.findings, &of_copy.findings);
+    redacted.gained = missing_findings(&of_copy.findings, &of_original.findings);
     Ok(Staged::new(stage, path.to_path_buf(), redacted))
 }
 
@@ -171,22 +177,23 @@ pub fn redact_file(
 /// If this is not a bbolt file or the caller stopped the operation.
 pub fn redact_nothing(image: &Image<'_>, progress: &dyn Progress) -> Result<Redacted, Error> {
     let survey = Survey::new(image.database(), Limits::default(), progress)?;
-    Ok(foreseen(image, &survey, progress)?.1)
+    Ok(examine_original(image, &survey, progress)?.1)
 }
 
 /// Collects the findings of the original, and what is known about the copy before it is written.
-fn foreseen(
+fn examine_original(
     image: &Image<'_>,
     survey: &Survey<'_>,
     progress: &dyn Progress,
-) -> Result<(Judged, Redacted), Interrupted> {
-    let before = judged(image, progress)?;
+) -> Result<(ImageFindings, Redacted), Interrupted> {
+    let of_original = verify_image(image, progress)?;
     let mut redacted = Redacted {
-        bytes: length(image),
-        findings: before.findings.clone(),
-        damaged: before.damaged,
+        bytes: file_len(image),
+        findings: of_original.findings.clone(),
+        damaged: of_original.damaged,
         ..Redacted::default()
     };
+
     for segment in survey.segments() {
         if matches!(segment.view, View::Blank | View::Header) && !is_zero(survey.bytes(&segment)) {
             redacted.blanked_pages += segment.pages;
@@ -195,16 +202,16 @@ fn foreseen(
                 && last.end == range.start
             {
                 last.end = range.end;
-            } else if redacted.blanked.len() < TOLD {
+            } else if redacted.blanked.len() < MAX_BLANKED_RANGES {
                 redacted.blanked.push(range);
             }
         }
     }
-    Ok((before, redacted))
+    Ok((of_original, redacted))
 }
 
 /// Returns the size of the whole file in bytes.
-fn length(image: &Image<'_>) -> u64 {
+fn file_len(image: &Image<'_>) -> u64 {
     image.database().len() as u64
         + match image.trailer() {
             Trailer::Present(digest) => digest.0.len() as u64 + image.behind(),
@@ -213,58 +220,61 @@ fn length(image: &Image<'_>) -> u64 {
 }
 
 /// The findings of a file, except those about its digest.
-struct Judged {
+struct ImageFindings {
     findings: Vec<Finding>,
     damaged: bool,
-    digest_right: bool,
+    is_digest_valid: bool,
 }
 
-fn judged(image: &Image<'_>, progress: &dyn Progress) -> Result<Judged, Interrupted> {
+/// Verifies `image`. If it cannot be opened, the error becomes its only finding.
+fn verify_image(image: &Image<'_>, progress: &dyn Progress) -> Result<ImageFindings, Interrupted> {
     match snapshot::verify(image, Limits::default(), progress) {
         Ok(mut verification) => {
             let is_digest = |finding: &Finding| finding.code == Code::Digest;
-            let digest_right = !verification.findings.iter().any(is_digest);
+            let is_digest_valid = !verification.findings.iter().any(is_digest);
             let damaged = !Verification::is_sound(&verification);
             verification.findings.retain(|finding| !is_digest(finding));
-            Ok(Judged { findings: verification.findings, damaged, digest_right })
+            Ok(ImageFindings { findings: verification.findings, damaged, is_digest_valid })
         }
         Err(ReadError::Interrupted(interrupted)) => Err(interrupted),
         Err(ReadError::Bolt(error)) => {
-            let digest_right = match image.trailer() {
+            let is_digest_valid = match image.trailer() {
                 Trailer::Present(digest) => image.digest() == digest,
                 Trailer::Absent | Trailer::Odd { .. } => false,
             };
             let finding = Finding::damage(error.code(), error.place(), error.bbolt_message());
-            Ok(Judged { findings: vec![finding], damaged: true, digest_right })
+            Ok(ImageFindings { findings: vec![finding], damaged: true, is_digest_valid })
         }
     }
 }
 
-enum Stopped {
+/// The reason why [`write_database`] stopped.
+enum WriteError {
     Io(io::Error),
     Interrupted(Interrupted),
 }
 
-impl From<Interrupted> for Stopped {
+impl From<Interrupted> for WriteError {
     fn from(interrupted: Interrupted) -> Self {
-        Stopped::Interrupted(interrupted)
+        WriteError::Interrupted(interrupted)
     }
 }
 
-impl From<io::Error> for Stopped {
+impl From<io::Error> for WriteError {
     fn from(error: io::Error) -> Self {
-        Stopped::Io(error)
+        WriteError::Io(error)
     }
 }
 
-/// Writes everything before the trailer. Returns its SHA-256, which is only computed for a snapshot.
+/// Writes everything before the trailer. Returns the hasher, which has only seen the bytes if the
+/// original has a digest.
 fn write_database(
     image: &Image<'_>,
     survey: &Survey<'_>,
     keys: &Keys,
     file: &mut Bulk<'_>,
     progress: &dyn Progress,
-) -> Result<Sha256Hasher, Stopped> {
+) -> Result<Sha256Hasher, WriteError> {
     progress.begin("redact", image.database().len() as u64);
     let mut hasher = Sha256Hasher::default();
     let has_digest = matches!(image.trailer(), Trailer::Present(_));
@@ -296,15 +306,15 @@ fn write_database(
     Ok(hasher)
 }
 
-/// Writes what follows the database. Returns the copy's `digest` if the original has a right one.
+/// Writes what follows the database. Returns the copy's `digest` if the original has a correct one.
 fn write_trailer(
     image: &Image<'_>,
     digest: Digest,
-    digest_right: bool,
+    is_digest_valid: bool,
     file: &mut Bulk<'_>,
 ) -> io::Result<Option<Digest>> {
     let digest = match image.trailer() {
-        Trailer::Present(_) if digest_right => {
+        Trailer::Present(_) if is_digest_valid => {
             file.write_all(&digest.0)?;
             Some(digest)
         }
