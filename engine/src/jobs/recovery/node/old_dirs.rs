@@ -371,15 +371,15 @@ impl Node {
         // The db may be one that etcd has created in place of a lost one.
         let logged = self.logged(&log);
         self.ask(reading, progress, |store, _| {
-            let view = View::at(&KeySpace::open(store)?, None, progress)?;
+            let view = View::latest(&KeySpace::open(store)?, progress)?;
             let put = logged.iter().filter(|it| it.value.is_some()).map(|it| it.key.as_slice());
-            let all = set_of(view.keys(b"").iter().copied().chain(put));
+            let all = set_of(view.all_keys().iter().copied().chain(put));
             let asked = all.iter().filter(|key| !is_unasked(self.prefix(), key));
             let keys = Vec::from_iter(asked.take(NAMED).map(|key| key.escape_ascii().to_string()));
             Ok(Founding {
                 follows_old_dir,
                 // Somebody may have deleted every key.
-                is_used: !keys.is_empty() || (view.keys(b"").is_empty() && view.revision() > 1),
+                is_used: !keys.is_empty() || (view.all_keys().is_empty() && view.revision() > 1),
                 lacks_kubeadm_config: !all.contains(
                     format!("{}/configmaps/kube-system/kubeadm-config", self.prefix()).as_bytes(),
                 ),

@@ -4,7 +4,7 @@ use std::{fs, net::SocketAddr, path::Path};
 
 use super::{Certificates, Kubelet, Node, Voter, processes};
 use crate::{
-    base::{edited, staging::is_mount_point},
+    base::{edited, os::proc, staging::is_mount_point},
     error::Error,
     jobs::recovery::restore_nodes::{launcher::Launcher, refused},
     kubernetes::manifest,
@@ -179,10 +179,9 @@ impl Node {
         let holds_data =
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
         // Before Linux 5.8, only this table shows a bind mount within one disk.
-        let mounts = edited::lossy_text(&fs::read("/proc/self/mounts").unwrap_or_default());
+        let mounts = proc::mounts();
         let is_mounted = |point: &Path| {
-            let mut mounted = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-            is_mount_point(point) || mounted.any(|it| Path::new(it) == point)
+            is_mount_point(point) || mounts.iter().any(|mount| mount.mount_point == point)
         };
         match points
             .find(|point| point.parent().is_some() && holds_data(point) && !is_mounted(point))
