@@ -1,4 +1,5 @@
-//! The order of the actions. Each can be repeated, and etcd cannot start between a [`Action::Hold`] and its [`Action::Start`].
+//! Orders the actions that stop etcd, replace its data and start it again. Each action can be
+//! repeated, and etcd cannot start between an [`Action::Hold`] and its [`Action::Start`].
 
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,8 @@ pub enum Action {
     Promote,
     /// Wait until etcd serves, and check its cluster id and its revision.
     CheckEtcd,
-    /// Delete the leader Leases that the stopped scheduler and controller manager of this node hold.
+    /// Delete the leader Leases that the stopped scheduler and controller manager of this node
+    /// hold.
     ReleaseLeases,
     /// Start the units that systemd stopped along with etcd's.
     StartDependents,
@@ -41,7 +43,8 @@ pub enum Action {
     StartApiServer,
     /// Give the kubelet the other manifests.
     StartControllers,
-    /// Restart the kubelet and the containers of etcd's clients, so that they forget what they have cached. etcd keeps running.
+    /// Restart the kubelet and the containers of etcd's clients, so that they forget what they have
+    /// cached. etcd keeps running.
     RestartClients,
     /// Wait until the whole control plane runs, and check that the API server is not ahead of etcd.
     CheckControlPlane,
@@ -52,11 +55,11 @@ pub enum Action {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Goal {
-    /// A cluster of this node alone.
+    /// The node starts a new cluster, of which it is the only member.
     NewCluster,
-    /// A data dir that the user has prepared.
+    /// The node starts on a data dir that the user has prepared.
     GivenData,
-    /// A new member of a running cluster.
+    /// The node becomes a new member of a running cluster.
     Rejoin,
 }
 
@@ -67,13 +70,13 @@ pub enum Goal {
 pub enum Phase {
     /// The old data is whole, and in its place.
     Planned,
-    /// The old data is on its way out.
+    /// The old data is being moved aside.
     SettingAside,
-    /// The next data is on its way in.
+    /// The next data is being moved into place.
     MovingIn,
     /// The next data is in its place. etcd may have acknowledged writes on it.
     Exchanged,
-    /// The user has got the answer.
+    /// The result has been reported to the user.
     Finished,
 }
 
@@ -83,15 +86,15 @@ pub enum Phase {
 pub enum Serving {
     /// Its etcd has no leader.
     Nothing,
-    /// The cluster that it is to rejoin.
+    /// It serves the cluster that it is to rejoin.
     SameCluster,
-    /// Another cluster.
+    /// It serves another cluster.
     OtherCluster,
 }
 
 const KUBELET: &str = "kubelet";
 
-/// All of a node that the order of its actions depends on.
+/// The facts about a node on which the order of its actions depends.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -102,19 +105,19 @@ pub struct Layout {
     pub has_kubelet: bool,
     /// Whether that kubelet has the manifest of an API server.
     pub has_api_server: bool,
-    /// Whether it has that of any client of etcd.
+    /// Whether that kubelet has the manifest of any client of etcd.
     pub has_clients: bool,
-    /// Whether the machine is yet to get the node files of a backup.
+    /// Whether the node files of a backup must still be installed on the machine.
     pub gets_files: bool,
 }
 
 impl Node {
-    /// The units that a stop holds.
+    /// Returns the units that a stop must hold.
     pub fn units(&self) -> impl Iterator<Item = &str> {
         self.kubelet.iter().map(|_| KUBELET).chain(self.unit.as_deref())
     }
 
-    /// What runs on this node, as plain data.
+    /// Describes what runs on this node, as plain data.
     pub fn layout(&self) -> Layout {
         Layout {
             unit: self.unit.clone(),
@@ -125,50 +128,54 @@ impl Node {
         }
     }
 
-    /// As [`Layout::stop`].
+    /// Lists the actions of [`Layout::stop`] for this node.
     pub fn stop(&self) -> Vec<Action> {
         self.layout().stop()
     }
 
-    /// Starts etcd on the data that is in place, and then its clients. An etcd that `is_serving` is left alone.
+    /// Lists the actions that start etcd on the data that is in place, and then its clients. An
+    /// etcd that `is_serving` is left alone.
     pub fn start(&self, is_serving: bool) -> Vec<Action> {
         self.exchange(Goal::GivenData, Phase::Exchanged, is_serving)
     }
 
-    /// As [`Layout::exchange`].
+    /// Lists the actions of [`Layout::exchange`] for this node.
     pub fn exchange(&self, goal: Goal, phase: Phase, is_serving: bool) -> Vec<Action> {
         self.layout().exchange(goal, phase, is_serving)
     }
 }
 
 impl Layout {
-    /// Stops etcd and the control plane.
+    /// Lists the actions that stop etcd and the control plane.
     ///
-    /// The kubelet comes first. One that has seen no API server since its start ignores a removed manifest, and on a full disk, one
-    /// that runs deletes the images of stopped Pods. Its restart also ends the back-off of a container that kept failing.
+    /// The kubelet is stopped first, for three reasons. A kubelet that has seen no API server since
+    /// its start ignores a removed manifest. On a full disk, a running kubelet deletes the images
+    /// of stopped Pods. Its restart also ends the back-off of a container that kept failing.
     pub fn stop(&self) -> Vec<Action> {
-        let pods = [Action::Hold(KUBELET.to_owned()), Action::StopContainers];
-        let pods = pods.into_iter().filter(|_| self.has_kubelet);
-        pods.chain(self.unit.clone().map(Action::Hold)).collect()
+        let kubelet_actions = [Action::Hold(KUBELET.to_owned()), Action::StopContainers];
+        let kubelet_actions = kubelet_actions.into_iter().filter(|_| self.has_kubelet);
+        kubelet_actions.chain(self.unit.clone().map(Action::Hold)).collect()
     }
 
-    /// All actions of a rejoin.
+    /// Lists all actions of a rejoin. `serving` decides whether the member is removed before or
+    /// after etcd stops.
     pub fn rejoin(&self, serving: Serving) -> Vec<Action> {
         let mut actions = match serving {
             Serving::Nothing => [self.stop(), vec![Action::RemoveMember]].concat(),
             // Only etcd itself can guard its majority against another node that does the same.
             Serving::SameCluster => [vec![Action::RemoveMember], self.stop()].concat(),
-            // It takes writes until its stop.
+            // The other cluster accepts writes until etcd stops, so the plan must be confirmed.
             Serving::OtherCluster => {
                 [self.stop(), vec![Action::Confirm, Action::RemoveMember]].concat()
             }
         };
-        let all = self.exchange(Goal::Rejoin, Phase::Planned, false);
-        actions.extend(all.into_iter().skip_while(|action| *action != Action::AddLearner));
+        let exchange = self.exchange(Goal::Rejoin, Phase::Planned, false);
+        actions.extend(exchange.into_iter().skip_while(|action| *action != Action::AddLearner));
         actions
     }
 
-    /// What remains of an exchange in `phase`. `is_serving` is whether etcd answers, and no unit is held.
+    /// Lists the actions that remain of an exchange in `phase`. `is_serving` means that etcd
+    /// answers and that no unit is held.
     pub fn exchange(&self, goal: Goal, phase: Phase, is_serving: bool) -> Vec<Action> {
         let mut actions = Vec::new();
         let restarts = phase < Phase::Exchanged || !is_serving;
@@ -192,13 +199,16 @@ impl Layout {
             }
             actions.extend(self.unit.clone().map(Action::Start));
         }
+
         actions.extend((goal == Goal::Rejoin).then_some(Action::Promote));
         actions.push(Action::CheckEtcd);
         actions.extend(self.unit.as_ref().map(|_| Action::StartDependents));
-        // Beside a unit, the restored Lease may name this node while a controller of another one still leads.
-        let releases =
+
+        // If a unit runs etcd, the restored Lease may name this node while a controller of another
+        // one still leads.
+        let releases_leases =
             restarts && self.has_api_server && self.unit.is_none() && goal != Goal::Rejoin;
-        actions.extend(releases.then_some(Action::ReleaseLeases));
+        actions.extend(releases_leases.then_some(Action::ReleaseLeases));
         actions.extend(self.has_api_server.then_some(Action::StartApiServer));
         actions.extend(self.has_clients.then_some(Action::StartControllers));
         actions

@@ -1,4 +1,4 @@
-//! Tells whether a path still has the input that it had.
+//! Computes a fingerprint of an input, which shows whether it has changed since an earlier run.
 
 use std::{
     io::{Read as _, Seek as _, SeekFrom},
@@ -13,27 +13,30 @@ use crate::{
     keyspace::snapshot::Digest,
 };
 
-/// A db begins with the number of its last commit, and a snapshot ends with a checksum of all its bytes.
+/// How much of each end of a file is hashed. The ends suffice, because a db begins with the id of
+/// its last transaction, and a snapshot ends with a checksum of all its bytes.
 const EDGE_BYTES: u64 = 128 << 10;
 
-/// A text that changes with the content of a file, of an object or of a member's db, and with the backups in a folder. Returns
-/// `None` if `path` cannot be read, and for a stream and an archive, which grow.
+/// Returns a fingerprint that changes with the content of a file, of an object or of a member's db,
+/// and with the backups in a folder. Returns `None` if `path` cannot be read, and for a stream and
+/// an archive, which grow.
 pub fn content_of(path: &Path, unpacking: &Unpacking) -> Option<String> {
     if !is_url(path) {
-        return of_db(path).or_else(|| of_folder(path, unpacking));
+        return db_fingerprint(path).or_else(|| folder_fingerprint(path, unpacking));
     }
     match unpacking.file_metadata(path).ok()? {
         Some(object) => Some(format!("{} {}", object.bytes, object.modified)),
-        None => of_folder(path, unpacking),
+        None => folder_fingerprint(path, unpacking),
     }
 }
 
-/// Lists the backups and the copies of members below `folder`. Logs, checksums and other files beside them change nothing.
-fn of_folder(folder: &Path, unpacking: &Unpacking) -> Option<String> {
+/// Hashes a list of the backups and the copies of members below `folder`. Logs, checksums and other
+/// files beside them do not affect the result.
+fn folder_fingerprint(folder: &Path, unpacking: &Unpacking) -> Option<String> {
     let mut lines = Vec::new();
     for entry in Inventory::new(unpacking, &Silent).below(folder).ok()? {
         let content = match entry.kind {
-            EntryKind::Member => of_db(&entry.path).unwrap_or_default(),
+            EntryKind::Member => db_fingerprint(&entry.path).unwrap_or_default(),
             _ if entry.bytes.is_some() && entry.may_hold_data() => {
                 let modified = entry.modified.map(|time| time.to_string()).unwrap_or_default();
                 format!("{} {modified}", entry.bytes.unwrap_or_default())
@@ -48,7 +51,8 @@ fn of_folder(folder: &Path, unpacking: &Unpacking) -> Option<String> {
     Some(format!("{} {}", lines.len(), Digest::of(lines.join("\n").as_bytes())))
 }
 
-fn of_db(path: &Path) -> Option<String> {
+/// Returns the size of the db at `path`, and a hash of both of its ends.
+fn db_fingerprint(path: &Path) -> Option<String> {
     let db = datadir::locate(path).ok()?.db;
     let bytes = db.metadata().ok().filter(|it| it.is_file())?.len();
     let (mut file, mut edges) = (os::open_input(&db).ok()?, Vec::new());

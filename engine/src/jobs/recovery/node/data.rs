@@ -1,4 +1,5 @@
-//! What a node holds: its cluster, its revision and the other voters, also while etcd writes and if the db is damaged.
+//! Reads a node's cluster, its revision and the other voters from its files. This also works while
+//! etcd writes, and if the db is damaged.
 
 use std::{
     collections::BTreeSet,
@@ -33,7 +34,7 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Voter {
-    /// Its id; settings have none.
+    /// Its id, or `None` if it is only known from the settings.
     pub id: Option<MemberId>,
     /// Its name, or its id if it has none.
     pub name: String,
@@ -55,10 +56,12 @@ impl Voter {
         Self { id, name, peer_urls, client_urls }
     }
 
-    pub(super) fn all(members: Vec<Member>) -> Vec<Self> {
+    pub(super) fn from_members(members: Vec<Member>) -> Vec<Self> {
         members
             .into_iter()
-            .map(|it| Self::new(Some(it.id), it.name, it.peer_urls, it.client_urls))
+            .map(|member| {
+                Self::new(Some(member.id), member.name, member.peer_urls, member.client_urls)
+            })
             .collect()
     }
 }
@@ -87,7 +90,7 @@ pub struct Data {
     pub peer_urls: Vec<String>,
 }
 
-/// What a node has after some revision. Compactions may have removed more.
+/// The writes that a node has after some revision. Compactions may have removed others.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -103,28 +106,36 @@ pub struct NewerWrites {
 }
 
 impl Node {
-    /// Those of `voters` that are not this node, each once. `own` is the member in its WAL.
-    pub fn others(&self, voters: Vec<Voter>, own: Option<MemberId>) -> Vec<Voter> {
-        let shares = |one: &[String], other: &[String]| one.iter().any(|url| other.contains(url));
-        // A restore without flags leaves this member, which no other node can be.
-        let is_default = voters.iter().all(|it| it.peer_urls == [DEFAULT_PEER_URL]);
+    /// Returns the `voters` other than this node, without duplicates. `own_id` is the member id in
+    /// the node's WAL.
+    pub fn others(&self, voters: Vec<Voter>, own_id: Option<MemberId>) -> Vec<Voter> {
+        let shares_url =
+            |one: &[String], other: &[String]| one.iter().any(|url| other.contains(url));
+        // A restore without flags leaves a member with this URL, which cannot be another node.
+        let is_default = voters.iter().all(|voter| voter.peer_urls == [DEFAULT_PEER_URL]);
+
         let mut others: Vec<Voter> = Vec::new();
         for voter in voters.into_iter().filter(|_| !is_default) {
-            let is =
-                |id, urls| (voter.id.is_some() && voter.id == id) || shares(&voter.peer_urls, urls);
-            if !is(own, &self.peer_urls) && !others.iter().any(|it| is(it.id, &it.peer_urls)) {
+            let is_same = |id, urls| {
+                (voter.id.is_some() && voter.id == id) || shares_url(&voter.peer_urls, urls)
+            };
+            if !is_same(own_id, &self.peer_urls)
+                && !others.iter().any(|other| is_same(other.id, &other.peer_urls))
+            {
                 others.push(voter);
             }
         }
         others
     }
 
-    /// `reading` for this node's own files, whatever it selects of other inputs.
+    /// Returns the options for reading this node's own files. Only the access mode is taken from
+    /// `reading`, whose other options apply to other inputs.
     pub fn reading(&self, reading: &Options) -> Options {
         Options { wal_dir: self.wal_dir.clone(), ..Options::new(reading.access) }
     }
 
-    /// Looks at the node's files. It reads a few pages of the db, and the log only if those lack the voters.
+    /// Describes the node's files. It reads a few pages of the db, and reads the log only if the db
+    /// lists no voters.
     ///
     /// # Errors
     /// If a directory cannot be listed.
@@ -134,16 +145,17 @@ impl Node {
         let member = identity.map(|it| it.member);
         let revision = revision_in(&files.db, reading);
         let voters = self.voters(&files, reading);
-        let own = voters.iter().flatten().find(|voter| member.is_some() && voter.id == member);
+        let own_voter =
+            voters.iter().flatten().find(|voter| member.is_some() && voter.id == member);
         Ok(Data {
-            peer_urls: own.map(|voter| voter.peer_urls.clone()).unwrap_or_default(),
+            peer_urls: own_voter.map(|voter| voter.peer_urls.clone()).unwrap_or_default(),
             has_db: datadir::is_there(&files.db)?,
             has_log: !files.segments.is_empty(),
             is_running: datadir::is_running(&files) == Some(true),
             cluster: identity.map(|it| it.cluster),
             member,
             revision,
-            others: voters.map(|all| self.others(all, member)),
+            others: voters.map(|voters| self.others(voters, member)),
         })
     }
 
@@ -158,39 +170,42 @@ impl Node {
         MissingPermission::find_for_user(&user, &self.data_dir, &files)
     }
 
-    /// The voters that the `files` of a member list.
+    /// Returns the voters in the db of `files`, or else those in the log. Returns `None` if neither
+    /// shows any.
     pub(super) fn voters(&self, files: &MemberFiles, reading: &Options) -> Option<Vec<Voter>> {
-        let voters = glance(&files.db, reading, |store| Ok(known_voters::in_db(store)?));
-        let voters = voters.filter(|all| !all.is_empty()).or_else(|| {
+        let voters = query_db(&files.db, reading, |store| Ok(known_voters::in_db(store)?));
+        let voters = voters.filter(|voters| !voters.is_empty()).or_else(|| {
             Some(known_voters::in_log(&self.reading(reading).open_raft_files(files).ok()?))
         });
-        voters.filter(|all| !all.is_empty()).map(Voter::all)
+        voters.filter(|voters| !voters.is_empty()).map(Voter::from_members)
     }
 
-    /// The prefix of Kubernetes' keys, or else the usual one.
+    /// Returns the prefix of Kubernetes' keys, which defaults to `/registry`.
     pub fn prefix(&self) -> &str {
         self.kubernetes_prefix.as_deref().unwrap_or("/registry")
     }
 
-    /// Asks the node's store, with its log unless etcd runs. The `question` also gets the last revision that is known to be committed,
-    /// if there are later ones.
-    pub(super) fn ask<T>(
+    /// Runs `query` on the node's store, with the WAL applied unless etcd is running. If the store
+    /// has revisions that may be uncommitted, `query` also gets the last committed one. Returns
+    /// `None` on any failure.
+    pub(super) fn query_store<T>(
         &self,
         reading: &Options,
         progress: &dyn Progress,
-        question: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
+        query: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
     ) -> Option<T> {
-        ask_member(&self.member_dir(), &self.reading(reading), progress, question)
+        query_member(&self.member_dir(), &self.reading(reading), progress, query)
     }
 
-    /// Counts the node's writes after `revision`. Returns `None` if its files are damaged, or etcd changes them too fast.
+    /// Counts the node's writes after `revision`. Returns `None` if its files are damaged, or etcd
+    /// changes them too fast.
     pub fn newer_writes(
         &self,
         revision: i64,
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<NewerWrites> {
-        self.ask(reading, progress, |store, _| {
+        self.query_store(reading, progress, |store, _| {
             newer_writes(store, self.prefix(), revision, progress)
         })
     }
@@ -219,16 +234,18 @@ impl Node {
                     )
                     .at(data_dir));
                 };
-                let mut own = Voter::all(known_voters::in_db(&store)?);
-                own.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);
-                if let Some(other) = self.others(own, None).first() {
+                let mut owners = Voter::from_members(known_voters::in_db(&store)?);
+                owners.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);
+                if let Some(other) = self.others(owners, None).first() {
                     let why = format!(
                         "this data belongs to {:?}, but this node is {:?}",
                         other.name, self.name
                     );
                     return Err(refused(why).at(data_dir));
                 }
-                // A leader may overrule the end of the log.
+
+                // A leader may still overwrite the end of the log, so only a committed revision
+                // counts.
                 Ok((
                     identity.cluster,
                     input.committed().revision_committed.unwrap_or(input.revisions()?.compacted),
@@ -242,52 +259,60 @@ impl Node {
     }
 }
 
-/// Like [`Node::ask`], for the member dir `member`.
-pub(super) fn ask_member<T>(
+/// Like [`Node::query_store`], for the member dir `member`.
+pub(super) fn query_member<T>(
     member: &Path,
     reading: &Options,
     progress: &dyn Progress,
-    question: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
+    query: impl Fn(&Store<'_>, Option<i64>) -> Result<T, Error>,
 ) -> Option<T> {
     if datadir::is_in_use(member) {
-        return glance(&member.join("snap/db"), reading, |store| question(store, None));
+        return query_db(&member.join("snap/db"), reading, |store| query(store, None));
     }
-    let question =
-        |input: &Input| question(&Store::new(input.db()?), input.committed().revision_committed);
-    ask_about_few(member, reading, progress, question, |_| false).ok().map(|asked| asked.answer)
+    let query =
+        |input: &Input| query(&Store::new(input.db()?), input.committed().revision_committed);
+    ask_about_few(member, reading, progress, query, |_| false).ok().map(|asked| asked.answer)
 }
 
-/// Asks the db at `path` without its log. The answer counts only if no commit came between.
-pub(super) fn glance<T>(
+/// Runs `query` on the db at `path`, without its WAL. etcd may be writing to the db, so the query
+/// is repeated if the file has changed meanwhile. Returns `None` if it fails, or if no attempt is
+/// undisturbed.
+pub(super) fn query_db<T>(
     path: &Path,
     reading: &Options,
-    question: impl Fn(&Store<'_>) -> Result<T, Error>,
+    query: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Option<T> {
     const ATTEMPTS: usize = 10;
-    // An answer that takes long never fits between two commits.
-    let end = Instant::now() + Duration::from_secs(2);
+    // A slow query never fits between two commits, so there is no point in repeating it.
+    const RETRY_PERIOD: Duration = Duration::from_secs(2);
+
+    let deadline = Instant::now() + RETRY_PERIOD;
     let attempts =
-        (0..ATTEMPTS).take_while(|attempt| *attempt == 0 || Instant::now() < end).map(|_| {
+        (0..ATTEMPTS).take_while(|attempt| *attempt == 0 || Instant::now() < deadline).map(|_| {
             let source = Source::open(path, reading.access).ok()?;
             let db = Image::of_member(source.bytes()).db(Limits::default()).ok();
-            let answer = db.and_then(|db| question(&Store::new(db)).ok());
+            let answer = db.and_then(|db| query(&Store::new(db)).ok());
             source.check().ok().map(|()| answer)
         });
     attempts.flatten().next()?
 }
 
-/// The revision of the plain db or snapshot `db`, without its WAL. Returns `None` if it cannot be read.
+/// Returns the revision of the plain db or snapshot `db`, without its WAL, or `None` if it cannot
+/// be read.
 pub fn revision_in(db: &Path, reading: &Options) -> Option<i64> {
-    glance(db, reading, |store| Ok(KeySpace::open(store)?.current_revision()))
+    query_db(db, reading, |store| Ok(KeySpace::open(store)?.current_revision()))
 }
 
+/// Counts the writes in `store` after the revision `after`, and names the first of their keys.
+/// Routine keys sort last.
 fn newer_writes(
     store: &Store<'_>,
     prefix: &str,
     after: i64,
     progress: &dyn Progress,
 ) -> Result<NewerWrites, Error> {
-    const NAMED: usize = 20;
+    const MAX_NAMED_KEYS: usize = 20;
+
     let space = KeySpace::open(store)?;
     let (revision, mut writes, mut keys) = (space.current_revision(), 0, BTreeSet::new());
     if after < revision {
@@ -306,6 +331,7 @@ fn newer_writes(
             },
         )?;
     }
-    let named = keys.iter().take(NAMED).map(|(_, key)| KeyName(key.to_vec())).collect();
+
+    let named = keys.iter().take(MAX_NAMED_KEYS).map(|(_, key)| KeyName(key.to_vec())).collect();
     Ok(NewerWrites { revision, writes, keys_written: keys.len() as u64, keys: named })
 }

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Node, data::glance, old_dirs::subfolders, stage::plain_bytes};
+use super::{Node, data::query_db, old_dirs::subfolders, stage::plain_db_size};
 use crate::{
     base::staging::parent,
     error::Error,
@@ -21,8 +21,8 @@ use crate::{
 const SECTOR_BYTES: u64 = 512;
 
 impl Node {
-    /// The dbs in the data dir that etcd does not use. If the node `lacks_usable_db`, this includes
-    /// snapshots, and the directories beside the data dir whose names begin like its own.
+    /// Lists the dbs in the data dir that etcd does not use. If the node `lacks_usable_db`, this
+    /// includes snapshots, and the directories beside the data dir whose names begin like its own.
     pub(super) fn db_copies(&self, lacks_usable_db: bool) -> Vec<PathBuf> {
         let snap_dir = self.member_dir().join("snap");
         let mut places = vec![self.data_dir.clone(), self.member_dir(), snap_dir.clone()];
@@ -37,7 +37,7 @@ impl Node {
         let files = entries.flatten().map(|entry| entry.path());
         files
             .filter(|file| !(parent(file) == snap_dir && is_named_by_etcd(file)))
-            .filter(|file| plain_bytes(file).is_some_and(is_copy))
+            .filter(|file| plain_db_size(file).is_some_and(is_copy))
             .collect()
     }
 }
@@ -54,11 +54,12 @@ fn is_named_by_etcd(file: &Path) -> bool {
 }
 
 /// Whether two dbs are proven to have different writes at the same revision. A cluster that etcd
-/// bootstraps again gets the old ids and reuses the raft indexes, so only its records can show that.
+/// bootstraps again gets the old ids and reuses the raft indexes, so only its records can show
+/// that.
 pub(super) fn have_conflicting_records(one: &Path, other: &Path, reading: &Options) -> bool {
-    let conflict = glance(one, reading, |one| {
+    let conflict = query_db(one, reading, |one| {
         let one = KeySpace::open(one)?;
-        Ok(glance(other, reading, |other| {
+        Ok(query_db(other, reading, |other| {
             let other = KeySpace::open(other)?;
             Ok(contradicts(&one, &other)? || contradicts(&other, &one)?)
         }))
@@ -68,10 +69,12 @@ pub(super) fn have_conflicting_records(one: &Path, other: &Path, reading: &Optio
 
 /// Whether `other` lacks the newest record of `one` that it would have on the same timeline.
 fn contradicts(one: &KeySpace<'_>, other: &KeySpace<'_>) -> Result<bool, Error> {
-    let (Some(own), Some(theirs)) = (one.bucket(), other.bucket()) else { return Ok(false) };
+    let (Some(own_records), Some(other_records)) = (one.bucket(), other.bucket()) else {
+        return Ok(false);
+    };
     let end = Revision { main: other.current_revision().saturating_add(1), sub: 0 }.encode();
-    let Some(item) = own.items_before(Some(&end), 1)?.pop() else { return Ok(false) };
+    let Some(item) = own_records.items_before(Some(&end), 1)?.pop() else { return Ok(false) };
 
     let is_compacted = Record::key_of(&item)?.revision.main <= other.compact_revision();
-    Ok(theirs.get(item.key)?.map_or(!is_compacted, |value| value != item.value))
+    Ok(other_records.get(item.key)?.map_or(!is_compacted, |value| value != item.value))
 }

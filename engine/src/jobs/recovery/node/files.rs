@@ -1,4 +1,5 @@
-//! The node that a machine becomes with the node files of a backup, and whether its keys fit its next data.
+//! Reads a node's settings from the node files of a backup, and checks that the node's CA and keys
+//! match its next data.
 
 use std::{
     path::{Component, Path, PathBuf},
@@ -18,10 +19,12 @@ use crate::{
 };
 
 impl Node {
-    /// Reads the settings in `files`, before any is written. etcd's directories must lie below `/var/lib/etcd` or an `allowed` path.
+    /// Reads the settings in `files`, before any is written. etcd's directories must lie below
+    /// `/var/lib/etcd` or an `allowed` path.
     ///
     /// # Errors
-    /// If not exactly one manifest runs etcd, its settings cannot be followed, or it names other directories.
+    /// If not exactly one manifest runs etcd, its settings cannot be followed, or it names other
+    /// directories.
     pub fn in_files(files: &Arc<NodeFiles>, allowed: &[PathBuf]) -> Result<Self, Error> {
         let text = |path: &Path| files.get(path).map(edited::lossy_text);
         let mut kubelet = Kubelet::configured(&text, None);
@@ -31,6 +34,7 @@ impl Node {
         let file = files.etcd_manifest().map_err(|why| refused(why).hint(Hint::FilesOnly))?;
         let launcher = Launcher::of_pod(file, text(file).unwrap_or_default())?;
         let mut node = Self::read(file, &launcher)?;
+
         let is_allowed = |path: &Path| {
             !path.components().any(|part| part == Component::ParentDir)
                 && (path.starts_with("/var/lib/etcd")
@@ -41,13 +45,15 @@ impl Node {
             let message = "the certificate and configuration bundle would make etcd store its data at this path, which is outside /var/lib/etcd";
             return Err(refused(message).at(other).hint(Hint::AllowPath));
         }
+
         kubelet.etcd = kubelet.others.extract_if(.., |pod| pod.file == file).next();
         node.add_kubelet(kubelet);
         Ok(Self { files: Some(Arc::clone(files)), ..node })
     }
 
-    /// Compares the CA and the keys of the node's API server, if it has one, with a `view` of `input`.
-    pub(super) fn fit(
+    /// Compares the CA and the keys of the node's API server, if it has one, with a `view` of
+    /// `input`.
+    pub(super) fn compare_keys(
         &self,
         input: &Input,
         view: &View<'_>,

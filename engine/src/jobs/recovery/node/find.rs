@@ -19,22 +19,26 @@ use crate::{
     kubernetes::manifest::Kind,
 };
 
-/// Reads the settings of this machine's etcd. `manifest` or `unit` chooses among several. Both together name the env file or the
-/// configuration of a unit that starts etcd through another program.
+/// Reads the settings of this machine's etcd. `manifest` or `unit` chooses among several. Both
+/// together name the env file or the configuration of a unit that starts etcd through another
+/// program.
 ///
 /// # Errors
-/// If there is not exactly one etcd, if a distribution manages it, or if its settings cannot be followed.
+/// If there is not exactly one etcd, if a distribution manages it, or if its settings cannot be
+/// followed.
 pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> {
     let mut kubelet = Kubelet::read()?;
     let path = match (manifest, unit) {
-        (Some(path), _) => given(path, &kubelet)?,
+        (Some(path), _) => resolve_manifest(path, &kubelet)?,
         (None, Some(unit)) => unit_file(unit)?,
-        (None, None) => only(&kubelet)?,
+        (None, None) => find_only_etcd(&kubelet)?,
     };
+
     let text = read_config_file(&path)?;
-    if let Some(refusal) = managed::by_settings(&text) {
+    if let Some(refusal) = managed::refusal_for_settings(&text) {
         return Err(refusal.at(&path));
     }
+
     let launcher = Launcher::read(&path)?;
     let mut node = match &launcher {
         Launcher::Pod(..) if unit.is_some() => {
@@ -45,21 +49,24 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
         }
         Launcher::Pod(pod, _) => {
             let node = Node::read(&path, &launcher)?;
-            in_kubelet(node, pod.name().unwrap_or_default(), &mut kubelet)?
+            read_pod_node(node, pod.name().unwrap_or_default(), &mut kubelet)?
         }
-        Launcher::Service(_, kind, _) => in_unit(&path, &launcher, *kind, unit)?,
+        Launcher::Service(_, kind, _) => read_unit_node(&path, &launcher, *kind, unit)?,
     };
     node.add_kubelet(kubelet);
     Ok(node)
 }
 
-/// A start gives a manifest that somebody took away back to the kubelet. The same command must still find it.
-fn given(path: &Path, kubelet: &Kubelet) -> Result<PathBuf, Error> {
-    let returned = kubelet.manifests.join(path.file_name().unwrap_or_default());
-    let path = if !path.exists() && returned.is_file() { &returned } else { path };
+/// Makes `path` absolute. If it is gone, this falls back to the file of that name in the kubelet's
+/// directory: a start moves a manifest that somebody took away back there, and the same command
+/// must still find it.
+fn resolve_manifest(path: &Path, kubelet: &Kubelet) -> Result<PathBuf, Error> {
+    let moved_back = kubelet.manifests.join(path.file_name().unwrap_or_default());
+    let path = if !path.exists() && moved_back.is_file() { &moved_back } else { path };
     Ok(std::path::absolute(path).map_err(IoError::at("find", path))?)
 }
 
+/// Returns the file from which systemd loads the service `name`.
 fn unit_file(name: &str) -> Result<PathBuf, Error> {
     let file = format!("{}.service", name.trim_end_matches(".service"));
     let found = systemd::units(Path::new("/")).remove(Path::new(&file).as_os_str());
@@ -67,12 +74,13 @@ fn unit_file(name: &str) -> Result<PathBuf, Error> {
 }
 
 /// A unit that starts etcd.
-struct Candidate {
+struct EtcdUnit {
     file: PathBuf,
     is_running: bool,
 }
 
-impl Candidate {
+impl EtcdUnit {
+    /// Lists the units of this machine that appear to start etcd, except for masked ones.
     fn all() -> Vec<Self> {
         let starts_etcd = |line: &str| {
             let command = line.split_once('=').filter(|(key, _)| key.trim() == "ExecStart");
@@ -83,8 +91,9 @@ impl Candidate {
         let running = Vec::from_iter(
             processes::services("etcd").into_iter().filter_map(|process| process.unit),
         );
-        let all = systemd::units(Path::new("/")).into_iter().filter_map(|(name, file)| {
-            let is_masked = systemd::target(&Path::new("/etc/systemd/system").join(&name))
+
+        let units = systemd::units(Path::new("/")).into_iter().filter_map(|(name, file)| {
+            let is_masked = systemd::link_target(&Path::new("/etc/systemd/system").join(&name))
                 .ends_with("dev/null");
             let text = read_config_file(&file).unwrap_or_default();
             let names_etcd = text.contains("etcd");
@@ -95,10 +104,11 @@ impl Candidate {
                 || (names_etcd && Launcher::read(&file).is_ok());
             (is_etcd && !is_masked).then_some(Self { file, is_running })
         });
-        all.collect()
+        units.collect()
     }
 
-    /// Whether it is only there because somebody has installed the package. Debian enables that, and it then finds its port taken.
+    /// Whether the unit only exists because somebody has installed the etcd package. Debian enables
+    /// that unit, which then finds its port taken.
     fn is_idle(&self) -> bool {
         // Settings that cannot be read may name a dir with data.
         let Ok(node) = Launcher::read(&self.file).and_then(|it| Node::read(&self.file, &it)) else {
@@ -112,24 +122,27 @@ impl Candidate {
     }
 }
 
-fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
-    // Copies of one manifest are no choice: `in_kubelet` refuses them.
+/// Returns the manifest or the unit file of the only etcd on this machine. Idle units do not count
+/// if there are signs of another etcd.
+fn find_only_etcd(kubelet: &Kubelet) -> Result<PathBuf, Error> {
+    // Copies of one manifest count once here, and `read_pod_node` refuses them later.
     let mut names = BTreeSet::new();
     let pods = kubelet.others.iter().filter(|pod| pod.is_etcd && names.insert(&pod.name));
     let mut files = Vec::from_iter(pods.map(|pod| pod.file.clone()));
-    let is_named = |file: &Path| file.file_stem().is_some_and(|stem| stem == "etcd");
+    let is_named_etcd = |file: &Path| file.file_stem().is_some_and(|stem| stem == "etcd");
     if let Some((file, why)) = kubelet
         .unusable
         .iter()
-        .find(|(file, _)| is_named(file))
-        .filter(|_| !files.iter().any(|it| is_named(it)))
+        .find(|(file, _)| is_named_etcd(file))
+        .filter(|_| !files.iter().any(|it| is_named_etcd(it)))
     {
         return Err(refused(format!(
             "the kubelet cannot read this manifest: {why}. Correct the file by hand"
         ))
         .at(file));
     }
-    let (managed, mut units) = (managed::by_machine(), Candidate::all());
+
+    let (managed, mut units) = (managed::refusal_for_machine(), EtcdUnit::all());
     if !files.is_empty()
         || managed.is_some()
         || Path::new("/etc/kubernetes/pki/etcd/healthcheck-client.crt").exists()
@@ -140,6 +153,7 @@ fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
         units.clear();
     }
     files.extend(units.into_iter().map(|unit| unit.file));
+
     match files.as_slice() {
         [only] => Ok(only.clone()),
         [] => Err(managed.unwrap_or_else(|| {
@@ -157,26 +171,31 @@ fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
     }
 }
 
-/// The node by the manifest that the kubelet runs. If it has none, `node` is one whose manifests somebody took away.
-fn in_kubelet(node: Node, name: &str, kubelet: &mut Kubelet) -> Result<Node, Error> {
+/// Reads the node from the manifest that the kubelet runs as the pod `name`. If the kubelet has no
+/// such pod, somebody took its manifests away, so `node`'s manifest and those of etcd's clients
+/// beside it are added to `kubelet`.
+fn read_pod_node(node: Node, name: &str, kubelet: &mut Kubelet) -> Result<Node, Error> {
     if !kubelet.others.iter().any(|pod| pod.name == name) {
         kubelet.add(&node.manifest)?;
-        let beside = CLIENTS.map(|client| parent(&node.manifest).join(format!("{client}.yaml")));
-        beside.iter().filter(|file| file.is_file()).try_for_each(|file| kubelet.add(file))?;
+        let client_files =
+            CLIENTS.map(|client| parent(&node.manifest).join(format!("{client}.yaml")));
+        client_files.iter().filter(|file| file.is_file()).try_for_each(|file| kubelet.add(file))?;
     }
-    let same = Vec::from_iter(kubelet.others.extract_if(.., |pod| pod.name == name));
-    let [pod] = same.as_slice() else {
+
+    let same_name = Vec::from_iter(kubelet.others.extract_if(.., |pod| pod.name == name));
+    let [pod] = same_name.as_slice() else {
         return Err(refused(format!(
             "the kubelet may run any of these manifests as the pod {name:?}: {}. Keep only one of them in that directory",
-            comma_list_up_to(same.iter().map(|pod| pod.file.display()), 5)
+            comma_list_up_to(same_name.iter().map(|pod| pod.file.display()), 5)
         )));
     };
     kubelet.etcd = Some(pod.clone());
-    installed(&node, Node::read(&pod.file, &Launcher::read(&pod.file)?)?)
+    require_same_member(&node, Node::read(&pod.file, &Launcher::read(&pod.file)?)?)
 }
 
-/// The node by the unit that systemd runs, as far as that shows the settings.
-fn in_unit(
+/// Reads the node from the unit that systemd runs. If that unit cannot be interpreted and `path` is
+/// an env file or a configuration file, the settings come from `path` instead.
+fn read_unit_node(
     path: &Path,
     launcher: &Launcher,
     kind: Kind,
@@ -188,14 +207,17 @@ fn in_unit(
     let (file, given) = (unit_file(unit)?, Node::read(path, launcher));
     let node = match (Launcher::read(&file), given) {
         (Err(_), given) if kind != Kind::Unit => given?,
-        (whole, Ok(given)) if kind == Kind::Unit => installed(&given, Node::read(&file, &whole?)?)?,
-        (whole, _) => Node::read(&file, &whole?)?,
+        (unit_launcher, Ok(given)) if kind == Kind::Unit => {
+            require_same_member(&given, Node::read(&file, &unit_launcher?)?)?
+        }
+        (unit_launcher, _) => Node::read(&file, &unit_launcher?)?,
     };
     Ok(Node { unit: Some(unit.trim_end_matches(".service").to_owned()), ..node })
 }
 
-/// Refuses a copy of the settings that describes another member than the installed file.
-fn installed(given: &Node, node: Node) -> Result<Node, Error> {
+/// Returns `node`, which was read from the installed settings. Fails if `given`, which was read
+/// from the caller's copy of them, describes another member.
+fn require_same_member(given: &Node, node: Node) -> Result<Node, Error> {
     if (&given.data_dir, &given.wal_dir, &given.peer_urls)
         != (&node.data_dir, &node.wal_dir, &node.peer_urls)
     {

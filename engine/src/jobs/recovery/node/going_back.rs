@@ -1,4 +1,5 @@
-//! Says what the next data of a node holds, and which objects vanish and return with it.
+//! Summarises the next data of a node, and finds the objects that vanish or return when it replaces
+//! the present data.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +16,12 @@ use crate::{
     kubernetes::kube::{Object, ObjectKey},
 };
 
-/// Some objects of Kubernetes, and other keys.
+/// A summary of a set of Kubernetes objects and other keys.
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Objects {
-    /// Their number for each resource. Other keys count as `keys`, and heartbeats and events not at all.
+    /// Their number for each resource. Other keys count as `keys`, and heartbeats and events not at
+    /// all.
     pub counts: BTreeMap<String, u64>,
     /// The names of the Nodes.
     pub nodes: Vec<String>,
@@ -35,7 +37,7 @@ pub struct GoingBack {
     pub vanishing: Objects,
     /// What only the next data has.
     pub returning: Objects,
-    /// What gets another version.
+    /// What both have, but in different versions.
     pub changing: Objects,
 }
 
@@ -56,7 +58,8 @@ impl Objects {
 }
 
 impl Node {
-    /// The namespaces, Nodes and volumes in `view`.
+    /// Summarises the namespaces, Nodes and volumes in `view`. Kubernetes stores Nodes under the
+    /// name `minions`.
     pub(super) fn landmarks(&self, view: &View<'_>) -> Objects {
         let mut objects = Objects::default();
         for resource in ["namespaces", "minions", "persistentvolumes"] {
@@ -67,7 +70,8 @@ impl Node {
         objects
     }
 
-    /// When the control plane last renewed a Lease in `view`, which it does every few seconds.
+    /// Returns when the control plane last renewed a Lease in `view`. It does that every few
+    /// seconds, so this dates the state.
     pub(super) fn last_heartbeat(&self, input: &Input, view: &View<'_>) -> Option<Time> {
         let leases = view.prefix(format!("{}/leases/kube-system/", self.prefix()).as_bytes());
         let (_, last) = leases.flatten().max_by_key(|(_, record)| record.kv.mod_revision)?;
@@ -75,7 +79,8 @@ impl Node {
         Time::parse(lease.json()["spec"]["renewTime"].as_str()?)
     }
 
-    /// Compares the node's data with `input` at `revision`. Returns `None` if that data is damaged, or etcd changes it too fast.
+    /// Compares the node's data with `input` at `revision`. Returns `None` if that data is damaged,
+    /// or etcd changes it too fast.
     pub(super) fn going_back(
         &self,
         input: &Input,
@@ -83,7 +88,7 @@ impl Node {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<GoingBack> {
-        self.ask(reading, progress, |store, _| {
+        self.query_store(reading, progress, |store, _| {
             let (present, next) =
                 (KeySpace::open(store)?, KeySpace::open(&Store::new(input.db()?))?);
             let diff = Diff::between(
@@ -92,21 +97,22 @@ impl Node {
                 b"",
                 progress,
             )?;
-            let mut found = GoingBack::default();
+
+            let mut changes = GoingBack::default();
             for difference in diff.differences() {
                 let difference = difference?;
-                let [was, is] = [difference.before, difference.after]
+                let [old_revision, new_revision] = [difference.before, difference.after]
                     .map(|record| record.map(|it| it.kv.mod_revision));
                 let objects = match difference.change {
-                    Change::Added => &mut found.returning,
-                    Change::Removed => &mut found.vanishing,
+                    Change::Added => &mut changes.returning,
+                    Change::Removed => &mut changes.vanishing,
                     // The outline of a compressed snapshot has no values to compare.
-                    Change::Changed if was == is => continue,
-                    Change::Changed => &mut found.changing,
+                    Change::Changed if old_revision == new_revision => continue,
+                    Change::Changed => &mut changes.changing,
                 };
                 objects.add(self.prefix(), difference.key);
             }
-            Ok::<_, Error>(found)
+            Ok::<_, Error>(changes)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The last writes of a node, which a caller can look for in a running cluster.
+//! Reads the last writes of a node, which a caller can look for in a running cluster.
 
 use std::{
     collections::HashSet,
@@ -8,8 +8,8 @@ use std::{
 
 use super::{
     Node, OldDir,
-    data::{ask_member, glance},
-    old_dirs::modified,
+    data::{query_db, query_member},
+    old_dirs::last_write_time,
     unasked::{is_routine, is_unasked},
 };
 use crate::{
@@ -23,9 +23,10 @@ use crate::{
     recovery::ledger::log_entries::WalEntries,
 };
 
-/// How many records and entries are read, and how many of their keys are kept.
-const READ: usize = 100_000;
-const KEPT: usize = 1000;
+/// How many of the last records of the db, and of the last entries of the log, are read.
+const MAX_READ_ITEMS: usize = 100_000;
+/// How many writes each list of a [`History`] keeps.
+const MAX_KEPT_WRITES: usize = 1000;
 
 /// The last write to one key.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +48,8 @@ pub struct Write {
     pub is_unasked: bool,
 }
 
-/// What the files of a node show of its history. The lists have the newest write first, and leave out heartbeats and events.
+/// What the files of a node show of its history. The lists have the newest write first, and leave
+/// out heartbeats and events.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct History {
@@ -70,7 +72,7 @@ pub struct History {
 }
 
 impl Write {
-    /// Stands for a value, within one process.
+    /// Hashes a value. The hash can only be compared within one process.
     pub fn sum(value: &[u8]) -> u64 {
         let mut hasher = DefaultHasher::new();
         hasher.write(value);
@@ -79,7 +81,7 @@ impl Write {
 }
 
 impl Node {
-    /// Reads what it can of the db and of the log.
+    /// Reads the last writes in the node's db and log. Whatever cannot be read is left out.
     pub fn history(&self, reading: &Options, progress: &dyn Progress) -> History {
         self.history_in(&self.member_dir(), &self.reading(reading), progress)
     }
@@ -90,81 +92,97 @@ impl Node {
         self.history_in(&dir.path, &reading, progress)
     }
 
+    /// Reads the history of the member dir `member`, first from its db and then from its log.
     fn history_in(&self, member: &Path, reading: &Options, progress: &dyn Progress) -> History {
-        let mut history =
-            ask_member(member, reading, progress, |store, committed| self.stored(store, committed))
-                // A member without a usable log cannot be opened as a whole.
-                .or_else(|| {
-                    glance(&member.join("snap/db"), reading, |store| self.stored(store, None))
-                })
-                .unwrap_or_default();
+        let mut history = query_member(member, reading, progress, |store, committed| {
+            self.db_history(store, committed)
+        })
+        // A member without a usable log cannot be opened as a whole.
+        .or_else(|| {
+            query_db(&member.join("snap/db"), reading, |store| self.db_history(store, None))
+        })
+        .unwrap_or_default();
+
         let Ok(files) = MemberFiles::list(member, reading.wal_dir.as_deref()) else {
             return history;
         };
-        let of_db = files.db.metadata().and_then(|it| it.modified()).ok().map(Time::from);
-        history.modified = modified(&files).into_iter().chain(of_db).max_by_key(|it| it.seconds());
+        let db_modified = files.db.metadata().and_then(|it| it.modified()).ok().map(Time::from);
+        history.modified =
+            last_write_time(&files).into_iter().chain(db_modified).max_by_key(|it| it.seconds());
+
         let Ok(raft) = reading.open_raft_files(&files) else { return history };
         let log = WalEntries::from_wal(raft.as_log(), false);
         history.last_index = log.entries.last().map_or(log.commit_index, |last| last.index);
         if history.last_index >= history.applied {
-            history.modified = modified(&files);
+            history.modified = last_write_time(&files);
         }
         history.committed =
             log.up_to(log.commit_index).last().map_or((0, 0), |last| (last.term, last.index));
-        history.logged = self.logged(&log);
+        history.logged = self.logged_writes(&log);
         history
     }
 
-    pub(super) fn logged(&self, log: &WalEntries<'_>) -> Vec<Write> {
-        self.last_of_each(
+    /// Returns the last write to each key that the entries of `log` request, newest first.
+    pub(super) fn logged_writes(&self, log: &WalEntries<'_>) -> Vec<Write> {
+        self.last_write_per_key(
             log.entries
                 .iter()
                 .rev()
-                .take(READ)
-                .flat_map(|entry| requested(entry, entry.index <= log.commit_index)),
+                .take(MAX_READ_ITEMS)
+                .flat_map(|entry| requested_writes(entry, entry.index <= log.commit_index)),
         )
     }
 
-    fn stored(&self, store: &Store<'_>, committed: Option<i64>) -> Result<History, Error> {
+    /// Fills in the fields of a [`History`] that come from the db. `committed` is the last
+    /// committed revision, if `store` has later ones.
+    fn db_history(&self, store: &Store<'_>, committed: Option<i64>) -> Result<History, Error> {
         let space = KeySpace::open(store)?;
         let revision = committed.unwrap_or(space.current_revision());
-        let write = |record: &Record<'_>| Write {
+        let to_write = |record: &Record<'_>| Write {
             key: record.kv.key.to_vec(),
             value: (!record.key.tombstone).then(|| Write::sum(record.kv.value)),
             revision: record.key.revision.main,
             is_committed: record.key.revision.main <= revision,
             ..Write::default()
         };
-        let items =
-            space.bucket().map(|bucket| bucket.last_items(READ)).transpose()?.unwrap_or_default();
+
+        let items = space
+            .bucket()
+            .map(|bucket| bucket.last_items(MAX_READ_ITEMS))
+            .transpose()?
+            .unwrap_or_default();
         let mut records = items.iter().map(Record::decode).collect::<Result<Vec<_>, _>>()?;
         records.stable_sort_by_key(|record| record.key.revision.main);
         let first =
             space.bucket().and_then(|bucket| Record::decode(&bucket.items().next()?.ok()?).ok());
         Ok(History {
             revision: Some(revision),
-            stored: self.last_of_each(records.iter().rev().map(write)),
-            first: first.as_ref().map(write).filter(|first| !first.key.is_empty()),
+            stored: self.last_write_per_key(records.iter().rev().map(to_write)),
+            first: first.as_ref().map(to_write).filter(|first| !first.key.is_empty()),
             applied: MetaRecords::read(store)?.0.consistent_index.unwrap_or_default(),
             ..History::default()
         })
     }
 
-    fn last_of_each(&self, writes: impl Iterator<Item = Write>) -> Vec<Write> {
+    /// Keeps the newest committed and the newest uncommitted write of each key, except for routine
+    /// keys. `writes` must have the newest first.
+    fn last_write_per_key(&self, writes: impl Iterator<Item = Write>) -> Vec<Write> {
         let mut seen = HashSet::new();
-        let last = writes.filter(|it| {
-            !is_routine(self.prefix(), &it.key) && seen.insert((it.key.clone(), it.is_committed))
+        let last = writes.filter(|write| {
+            !is_routine(self.prefix(), &write.key)
+                && seen.insert((write.key.clone(), write.is_committed))
         });
-        last.take(KEPT)
-            .map(|it| Write { is_unasked: is_unasked(self.prefix(), &it.key), ..it })
+        last.take(MAX_KEPT_WRITES)
+            .map(|write| Write { is_unasked: is_unasked(self.prefix(), &write.key), ..write })
             .collect()
     }
 }
 
-/// The writes that `entry` asks for.
-pub(super) fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
-    let Some(asked) = entry.request() else { return Vec::new() };
-    let write = |request: &Request, is_conditional| {
+/// Returns the writes that `entry` requests. The outcome of a transaction is unknown here, so the
+/// writes of both branches are returned as conditional.
+pub(super) fn requested_writes(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
+    let Some(raft_request) = entry.request() else { return Vec::new() };
+    let to_write = |request: &Request, is_conditional| {
         let (key, value) = match request {
             Request::Put(put) => (&put.key, Some(Write::sum(&put.value))),
             Request::DeleteRange(range) => (&range.key, None),
@@ -179,14 +197,16 @@ pub(super) fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> 
             ..Write::default()
         })
     };
-    let plain = asked.put.map(Request::Put).or(asked.delete_range.map(Request::DeleteRange));
-    let txns = asked.txn.iter().flat_map(|txn| txn.iter());
-    let inner = txns.flat_map(|(.., txn)| {
+
+    let plain =
+        raft_request.put.map(Request::Put).or(raft_request.delete_range.map(Request::DeleteRange));
+    let txns = raft_request.txn.iter().flat_map(|txn| txn.iter());
+    let txn_ops = txns.flat_map(|(.., txn)| {
         txn.success.iter().chain(txn.failure.iter().filter(|_| !txn.compare.is_empty()))
     });
     plain
         .iter()
-        .filter_map(|it| write(it, false))
-        .chain(inner.filter_map(|op| write(op.request.as_ref()?, true)))
+        .filter_map(|it| to_write(it, false))
+        .chain(txn_ops.filter_map(|op| to_write(op.request.as_ref()?, true)))
         .collect()
 }

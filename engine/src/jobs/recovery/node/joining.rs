@@ -16,8 +16,9 @@ use crate::{
     recovery::restore::raft::SEGMENT,
 };
 
-/// Creates `data_dir` with a WAL that has only the two ids, as a server does when it joins. With a WAL, etcd ignores the members in its
-/// settings, and waits for the leader. So nobody has to change the settings, and it cannot found a cluster.
+/// Creates `data_dir` with a WAL that has only the cluster id and the member id, as a server does
+/// when it joins. With a WAL, etcd ignores the members in its settings, and waits for the leader.
+/// So nobody has to change the settings, and etcd cannot bootstrap a new cluster.
 ///
 /// # Errors
 /// If `data_dir` exists, or cannot be written.

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::kubelet_settings::{self, KubeletStart, Read, Reserve, Settings};
+use super::kubelet_settings::{self, KubeletStart, ReadFile, Reserve, Settings};
 use crate::{
     base::collections::StableSort,
     base::{edited, staging::IoError},
@@ -15,8 +15,12 @@ use crate::{
 };
 
 const API_SERVER: &str = "kube-apiserver";
-/// The programs that cache what etcd has. kubeadm names their pods and files after them.
+/// The control plane's programs that cache etcd's data, which this module calls its clients.
+/// kubeadm names their pods and files after them.
 pub(super) const CLIENTS: [&str; 3] = [API_SERVER, "kube-controller-manager", "kube-scheduler"];
+const API_SERVER_PORT: &str = "6443";
+/// The default `--secure-port` of each of [`CLIENTS`].
+const CLIENT_PORTS: [&str; 3] = [API_SERVER_PORT, "10257", "10259"];
 
 /// The kubelet of a node.
 #[derive(Clone, Debug)]
@@ -36,10 +40,11 @@ pub struct Kubelet {
     pub api_server: Option<ApiServer>,
     /// All its other static pods.
     pub(super) others: Vec<StaticPod>,
-    /// The files among its manifests that are no pods, and why.
+    /// The files among its manifests that are not valid pods, each with the reason.
     pub unusable: Vec<(PathBuf, String)>,
     /// How its next start will go.
     pub start: KubeletStart,
+    /// Its eviction thresholds for its root directory and for the images, if they are known.
     pub(super) reserves: Option<[Reserve; 2]>,
 }
 
@@ -65,7 +70,7 @@ pub struct StaticPod {
     pub(super) is_etcd: bool,
 }
 
-/// How to ask the API server of a node.
+/// The address and the settings of a node's API server.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ApiServer {
@@ -77,9 +82,12 @@ pub struct ApiServer {
     pub leases: Vec<String>,
     /// Its `--etcd-servers-overrides`, which send some resources to another etcd.
     pub overrides: String,
+    /// Its `--etcd-prefix`, without the outer slashes.
     pub(super) prefix: String,
     pub(super) etcd_servers: Vec<String>,
+    /// The certificate and the key with which it connects to etcd.
     pub(super) etcd_client: Option<(PathBuf, PathBuf)>,
+    /// The certificate that it shows its own clients.
     pub(super) certificate: Option<PathBuf>,
 }
 
@@ -87,18 +95,19 @@ impl Kubelet {
     /// Reads the kubelet of this machine. Without one, it has kubeadm's defaults and no pods.
     pub(super) fn read() -> Result<Self, Error> {
         let read = |path: &Path| edited::read_text(path).ok();
-        let (flags, start) = kubelet_settings::of_machine(&read);
+        let (flags, start) = kubelet_settings::machine_flags(&read);
         let mut kubelet = Self { start, ..Self::configured(&read, flags) };
         for directory in [kubelet.manifests.clone(), kubelet.waiting.clone()] {
-            for file in visible(&directory).map_err(IoError::at("list", &directory))? {
+            for file in manifest_files(&directory).map_err(IoError::at("list", &directory))? {
                 kubelet.add(&file)?;
             }
         }
         Ok(kubelet)
     }
 
-    /// A kubelet without pods, whose files `read` gives.
-    pub(super) fn configured(read: Read<'_>, flags: Option<Vec<String>>) -> Self {
+    /// Creates a kubelet without pods from its `flags` and its configuration. `read` supplies the
+    /// files.
+    pub(super) fn configured(read: ReadFile<'_>, flags: Option<Vec<String>>) -> Self {
         let settings = Settings::new(read, flags);
         Self {
             waiting: with_suffix(&settings.manifests(), "-waiting"),
@@ -114,7 +123,8 @@ impl Kubelet {
         }
     }
 
-    /// Adds the pod in `file`, unless a file of that name is known. Like the kubelet, it skips what is no pod.
+    /// Adds the pod in `file`, unless a client's manifest of that name is known. Like the kubelet,
+    /// it skips a file that is not a pod.
     pub(super) fn add(&mut self, file: &Path) -> Result<(), Error> {
         if self.clients.iter().any(|known| known.file.file_name() == file.file_name()) {
             return Ok(());
@@ -124,6 +134,8 @@ impl Kubelet {
         Ok(())
     }
 
+    /// Parses the manifest `text` of `file`, and adds it to the clients, the other pods or the
+    /// unusable files.
     pub(super) fn add_text(&mut self, file: &Path, text: &str) {
         let pod = match yaml::read(text) {
             Ok(pod) if pod["kind"] == "Pod" && pod["spec"]["containers"].is_array() => pod,
@@ -135,46 +147,55 @@ impl Kubelet {
                 return self.unusable.push((file.to_owned(), why));
             }
         };
-        let api_server = Manifest::running(&pod, API_SERVER).map(|it| ApiServer::of(&it));
-        let mut programs = CLIENTS.into_iter().zip(["6443", "10257", "10259"]);
+
+        let api_server =
+            Manifest::running(&pod, API_SERVER).map(|it| ApiServer::from_manifest(&it));
+        let mut programs = CLIENTS.into_iter().zip(CLIENT_PORTS);
         let client = programs
             .find_map(|(program, port)| Some((program, port, Manifest::running(&pod, program)?)));
-        let found = StaticPod {
+        let static_pod = StaticPod {
             file: file.to_owned(),
             name: pod["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
             is_api_server: api_server.is_some(),
             program: client.as_ref().map(|(program, ..)| *program),
             address: client.as_ref().map(|(_, port, manifest)| address(manifest, port)),
-            needed: client.iter().flat_map(|(.., manifest)| needed(manifest)).collect(),
+            needed: client.iter().flat_map(|(.., manifest)| needed_files(manifest)).collect(),
             kubeconfig: client.as_ref().and_then(|(.., manifest)| manifest.file("--kubeconfig")),
             is_etcd: Manifest::running(&pod, "etcd").is_some(),
         };
         self.api_server = self.api_server.take().or(api_server);
-        if client.is_some() { &mut self.clients } else { &mut self.others }.push(found);
+        if client.is_some() { &mut self.clients } else { &mut self.others }.push(static_pod);
     }
 
-    /// If the runtime's static pod `running` belongs to the control plane, its name in the manifest. That may be gone: a kubelet can keep
-    /// a pod whose manifest was removed.
+    /// Returns the name in the manifest of the runtime's static pod `running`, if that pod belongs
+    /// to the control plane. The manifest may be gone, because a kubelet can keep a pod whose
+    /// manifest was removed.
     pub fn control_plane_pod(&self, running: &str) -> Option<&str> {
-        let own = self.etcd.iter().chain(&self.clients).map(|pod| pod.name.as_str()).chain(CLIENTS);
+        let control_plane =
+            self.etcd.iter().chain(&self.clients).map(|pod| pod.name.as_str()).chain(CLIENTS);
         let others = self.others.iter().map(|pod| (pod.name.as_str(), false));
-        let fits =
+        let is_prefix =
             |name: &str| running.strip_prefix(name).is_some_and(|node| node.starts_with('-'));
-        // `etcd-events-cp1` also begins with `etcd-`.
-        let fitting = others.chain(own.map(|name| (name, true))).filter(|(name, _)| fits(name));
-        fitting.max_by_key(|(name, _)| name.len()).filter(|(_, is_own)| *is_own).map(|it| it.0)
+        // The longest name wins, because `etcd-events-cp1` also begins with `etcd-`.
+        let matching = others
+            .chain(control_plane.map(|name| (name, true)))
+            .filter(|(name, _)| is_prefix(name));
+        matching
+            .max_by_key(|(name, _)| name.len())
+            .filter(|(_, is_control_plane)| *is_control_plane)
+            .map(|it| it.0)
     }
 }
 
 impl ApiServer {
-    fn of(manifest: &Manifest) -> Self {
+    fn from_manifest(manifest: &Manifest) -> Self {
         let setting = |flag| manifest.setting(flag).ok().flatten();
         let prefix = setting("--etcd-prefix").unwrap_or("registry").trim_matches('/');
         let pair = |certificate, key| manifest.file(certificate).zip(manifest.file(key));
         let leaders = CLIENTS.iter().filter(|name| **name != API_SERVER);
         let servers = setting("--etcd-servers").unwrap_or_default().split(',');
         Self {
-            address: address(manifest, "6443"),
+            address: address(manifest, API_SERVER_PORT),
             overrides: setting("--etcd-servers-overrides").unwrap_or_default().to_owned(),
             prefix: prefix.to_owned(),
             client: pair("--kubelet-client-certificate", "--kubelet-client-key"),
@@ -186,16 +207,19 @@ impl ApiServer {
     }
 }
 
-fn address(manifest: &Manifest, usual_port: &str) -> String {
+/// Returns the `HOST:PORT` at which this machine reaches the program in `manifest`.
+fn address(manifest: &Manifest, default_port: &str) -> String {
     let setting = |flag| manifest.setting(flag).ok().flatten();
     let host = setting("--bind-address")
         .filter(|host| !["0.0.0.0", "::"].contains(host))
         .unwrap_or("127.0.0.1");
-    let port = setting("--secure-port").unwrap_or(usual_port);
+    let port = setting("--secure-port").unwrap_or(default_port);
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-fn needed(manifest: &Manifest) -> impl Iterator<Item = PathBuf> {
+/// Returns the files on the node that the program in `manifest` reads, judging by the names of its
+/// flags.
+fn needed_files(manifest: &Manifest) -> impl Iterator<Item = PathBuf> {
     let is_read = |flag: &str| {
         !flag.contains("log")
             && ["file", "config", "-certificate", "-key"].iter().any(|end| flag.ends_with(end))
@@ -206,14 +230,15 @@ fn needed(manifest: &Manifest) -> impl Iterator<Item = PathBuf> {
         .filter_map(|(_, path)| manifest.on_node(path))
 }
 
-/// The files that a kubelet would read in `directory`, whatever their extensions are.
-fn visible(directory: &Path) -> io::Result<Vec<PathBuf>> {
+/// Lists the files that a kubelet would read in `directory`, which are all but the hidden ones,
+/// whatever their extensions are.
+fn manifest_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?.collect::<io::Result<Vec<_>>>()?,
     };
-    let shown = entries.iter().filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
-    let mut files = Vec::from_iter(shown.map(fs::DirEntry::path).filter(|path| path.is_file()));
+    let visible = entries.iter().filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
+    let mut files = Vec::from_iter(visible.map(fs::DirEntry::path).filter(|path| path.is_file()));
     files.stable_sort();
     Ok(files)
 }

@@ -7,20 +7,20 @@ use std::{
 
 use serde_json::Value;
 
-use super::processes::{services, value};
+use super::processes::{flag_value, services};
 use crate::{
     base::collections::StableSort,
     base::staging::parent,
-    jobs::recovery::restore_nodes::{ACTIVE, service},
+    jobs::recovery::restore_nodes::{KUBEADM_MANIFESTS, service},
     kubernetes::yaml,
 };
 
-const ROOT: &str = "/var/lib/kubelet";
+const DEFAULT_ROOT_DIR: &str = "/var/lib/kubelet";
 
-/// Gives the text of a file of the node.
-pub(super) type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
+/// Returns the text of a file of the node, or `None` if it cannot be read.
+pub(super) type ReadFile<'r> = &'r dyn Fn(&Path) -> Option<String>;
 
-/// What the next start of the kubelet will meet.
+/// What is known about whether the next start of the kubelet will succeed.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct KubeletStart {
@@ -35,33 +35,41 @@ pub struct KubeletStart {
 pub(super) struct Reserve {
     /// A directory on the disk that it watches.
     pub directory: PathBuf,
+    /// The threshold as the settings write it, such as `15%` or `1Gi`.
     pub threshold: String,
 }
 
+/// The flags and the merged configuration of a kubelet.
 pub(super) struct Settings {
     flags: Vec<String>,
+    /// The path of the configuration file.
     file: PathBuf,
-    /// Or why the file cannot be used.
+    /// The configuration with its drop-ins, or the reason why the file cannot be used.
     config: Result<Value, String>,
+    /// Whether the flags come from the process or the unit, and not from kubeadm's files.
     has_own_flags: bool,
 }
 
-/// The flags of this machine's kubelet, by its process or else by its unit, and how its next start will go.
-pub(super) fn of_machine(read: Read<'_>) -> (Option<Vec<String>>, KubeletStart) {
-    let running = services("kubelet").pop().map(|process| process.arguments);
+/// Returns the flags of this machine's kubelet, from its process or else from its unit, and what is
+/// known about its next start.
+pub(super) fn machine_flags(read: ReadFile<'_>) -> (Option<Vec<String>>, KubeletStart) {
+    let running_flags = services("kubelet").pop().map(|process| process.arguments);
     let unit =
         service::of_program("kubelet").and_then(|unit| Some((unit.program()?, unit.arguments())));
-    let next = unit.as_ref().map(|(_, flags)| flags.clone());
+    let unit_flags = unit.as_ref().map(|(_, flags)| flags.clone());
     let start = KubeletStart {
-        obstacle: next.clone().and_then(|flags| Settings::new(read, Some(flags)).obstacle(read)),
-        untried: unit.filter(|_| next != running),
+        obstacle: unit_flags
+            .clone()
+            .and_then(|flags| Settings::new(read, Some(flags)).obstacle(read)),
+        untried: unit.filter(|_| unit_flags != running_flags),
     };
-    (running.or(next), start)
+    (running_flags.or(unit_flags), start)
 }
 
 impl Settings {
-    /// Without `flags`, it assumes those that kubeadm gives a kubelet.
-    pub fn new(read: Read<'_>, flags: Option<Vec<String>>) -> Self {
+    /// Reads the configuration that `flags` name, and merges its drop-ins. Without `flags`, it
+    /// assumes those that kubeadm gives a kubelet.
+    pub fn new(read: ReadFile<'_>, flags: Option<Vec<String>>) -> Self {
         let has_own_flags = flags.is_some();
         let flags = flags.unwrap_or_else(|| {
             let files = [
@@ -76,16 +84,18 @@ impl Settings {
                 .filter_map(|line| line.split_once('='));
             lines.flat_map(|(_, words)| words.split([' ', '"'])).map(str::to_owned).collect()
         });
-        let file =
-            value(&flags, "--config").map_or(Path::new(ROOT).join("config.yaml"), PathBuf::from);
-        let document = |file: &Path| {
+
+        let file = flag_value(&flags, "--config")
+            .map_or(Path::new(DEFAULT_ROOT_DIR).join("config.yaml"), PathBuf::from);
+        let parse_yaml = |file: &Path| {
             yaml::read(&read(file).ok_or("it cannot be read")?).map_err(|error| error.to_string())
         };
-        let mut config = document(&file);
-        let drop_ins =
-            value(&flags, "--config-dir").map(|dir| drop_ins(dir.as_ref())).unwrap_or_default();
+        let mut config = parse_yaml(&file);
+        let drop_ins = flag_value(&flags, "--config-dir")
+            .map(|dir| drop_ins(dir.as_ref()))
+            .unwrap_or_default();
         if let Ok(config) = &mut config {
-            drop_ins.iter().flat_map(|file| document(file)).for_each(|more| merge(config, more));
+            drop_ins.iter().flat_map(|file| parse_yaml(file)).for_each(|more| merge(config, more));
         }
         Self { flags, file, config, has_own_flags }
     }
@@ -94,45 +104,52 @@ impl Settings {
         self.config.as_ref().map_or(&Value::Null, |config| &config[name])
     }
 
-    fn text(&self, flag: &str, field: &str) -> Option<&str> {
-        value(&self.flags, flag).or(self.field(field).as_str()).filter(|it| !it.is_empty())
+    /// Returns the value of `flag`, or else that of the configuration's `field`. An empty value
+    /// counts as unset.
+    fn flag_or_field(&self, flag: &str, field: &str) -> Option<&str> {
+        flag_value(&self.flags, flag).or(self.field(field).as_str()).filter(|it| !it.is_empty())
     }
 
+    /// Returns the directory of the static pods. A relative path starts at the configuration file.
     pub fn manifests(&self) -> PathBuf {
         parent(&self.file)
-            .join(self.text("--pod-manifest-path", "staticPodPath").unwrap_or(ACTIVE))
+            .join(
+                self.flag_or_field("--pod-manifest-path", "staticPodPath")
+                    .unwrap_or(KUBEADM_MANIFESTS),
+            )
             .components()
             .collect()
     }
 
-    /// The socket of the container runtime, as a URL.
-    pub fn runtime(&self, read: Read<'_>) -> String {
+    /// Returns the socket of the container runtime, as a URL.
+    pub fn runtime(&self, read: ReadFile<'_>) -> String {
         let crictl = read("/etc/crictl.yaml".as_ref())
             .and_then(|text| yaml::read(&text).ok())
             .unwrap_or_default();
-        let named = self
-            .text("--container-runtime-endpoint", "containerRuntimeEndpoint")
+        let endpoint = self
+            .flag_or_field("--container-runtime-endpoint", "containerRuntimeEndpoint")
             .or(crictl["runtime-endpoint"].as_str());
         format!(
             "unix://{}",
-            named
+            endpoint
                 .filter(|it| !it.is_empty())
                 .unwrap_or("/run/containerd/containerd.sock")
                 .trim_start_matches("unix://")
         )
     }
 
-    /// Returns `None` if nothing shows them.
-    pub fn reserves(&self, read: Read<'_>) -> Option<[Reserve; 2]> {
-        let by_flag = value(&self.flags, "--eviction-hard")
+    /// Returns the hard eviction thresholds for the kubelet's root directory and for the images.
+    /// Returns `None` if neither its flags nor its configuration were found.
+    pub fn reserves(&self, read: ReadFile<'_>) -> Option<[Reserve; 2]> {
+        let by_flag = flag_value(&self.flags, "--eviction-hard")
             .map(|list| Value::from_iter(list.split(',').filter_map(|it| it.split_once('<'))));
-        let set = by_flag.as_ref().unwrap_or(self.field("evictionHard"));
-        // Whoever sets one threshold turns the defaults of the others off.
-        let has_defaults = !set.is_object()
+        let thresholds = by_flag.as_ref().unwrap_or(self.field("evictionHard"));
+        // Setting one threshold turns off the defaults of the others.
+        let has_defaults = !thresholds.is_object()
             || (by_flag.is_none() && yaml::is_true(self.field("mergeDefaultEvictionSettings")));
         let reserve = |signal: &str, default, directory: &str| Reserve {
             directory: directory.into(),
-            threshold: set[signal]
+            threshold: thresholds[signal]
                 .as_str()
                 .unwrap_or(if has_defaults { default } else { "0%" })
                 .to_owned(),
@@ -142,16 +159,16 @@ impl Settings {
                 reserve(
                     "nodefs.available",
                     "10%",
-                    value(&self.flags, "--root-dir").unwrap_or(ROOT),
+                    flag_value(&self.flags, "--root-dir").unwrap_or(DEFAULT_ROOT_DIR),
                 ),
-                reserve("imagefs.available", "15%", &self.images(read)),
+                reserve("imagefs.available", "15%", &self.image_dir(read)),
             ]
         })
     }
 
-    /// Where the runtime keeps its images.
-    fn images(&self, read: Read<'_>) -> String {
-        let (file, key, usual) = match self.runtime(read) {
+    /// Returns the directory in which the container runtime keeps its images.
+    fn image_dir(&self, read: ReadFile<'_>) -> String {
+        let (file, key, default_dir) = match self.runtime(read) {
             socket if socket.contains("crio") => {
                 ("/etc/containers/storage.conf", "graphroot", "/var/lib/containers")
             }
@@ -161,22 +178,24 @@ impl Settings {
             _ => ("/etc/containerd/config.toml", "root", "/var/lib/containerd"),
         };
         let text = read(file.as_ref()).unwrap_or_default();
-        let named = text
+        let setting = text
             .lines()
             .filter_map(|line| line.split_once(['=', ':']))
             .find(|(name, _)| name.trim() == key);
-        named
+        setting
             .and_then(|(_, path)| path.split(['"', '\'']).nth(1))
             .filter(|path| path.starts_with('/'))
-            .unwrap_or(usual)
+            .unwrap_or(default_dir)
             .to_owned()
     }
 
-    fn obstacle(&self, read: Read<'_>) -> Option<String> {
-        if let (Some(file), Err(why)) = (value(&self.flags, "--config"), &self.config) {
+    /// Returns what would keep the kubelet from starting: an unusable configuration, or active
+    /// swap.
+    fn obstacle(&self, read: ReadFile<'_>) -> Option<String> {
+        if let (Some(file), Err(why)) = (flag_value(&self.flags, "--config"), &self.config) {
             return Some(format!("correct {file}: {why}"));
         }
-        let allows_swap = value(&self.flags, "--fail-swap-on")
+        let allows_swap = flag_value(&self.flags, "--fail-swap-on")
             .map_or(self.field("failSwapOn") == false, |it| it.starts_with(['f', 'F', '0']));
         let has_swap = read("/proc/swaps".as_ref()).is_some_and(|table| table.lines().count() > 1);
         (has_swap && !allows_swap)
@@ -184,7 +203,8 @@ impl Settings {
     }
 }
 
-/// The drop-ins in `top` and its subfolders, in the kubelet's order. Like the kubelet, it follows no link to a folder.
+/// The drop-ins in `top` and its subfolders, in the kubelet's order. Like the kubelet, it follows
+/// no link to a folder.
 fn drop_ins(top: &Path) -> Vec<PathBuf> {
     let (mut files, mut folders) = (Vec::new(), vec![top.to_owned()]);
     while let Some(folder) = folders.pop() {
@@ -201,14 +221,17 @@ fn drop_ins(top: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn merge(config: &mut Value, more: Value) {
-    match (config, more) {
-        (Value::Object(fields), Value::Object(more)) => {
-            more.into_iter()
+/// Merges a drop-in into `config`. Objects are merged field by field, a null changes nothing, and
+/// any other value replaces the old one.
+fn merge(config: &mut Value, drop_in: Value) {
+    match (config, drop_in) {
+        (Value::Object(fields), Value::Object(drop_in)) => {
+            drop_in
+                .into_iter()
                 .for_each(|(name, value)| merge(fields.entry(name).or_insert(Value::Null), value));
         }
         (_, Value::Null) => {}
-        (config, more) => *config = more,
+        (config, drop_in) => *config = drop_in,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The distributions that write etcd's settings themselves.
+//! Recognises the Kubernetes distributions that manage etcd and write its settings themselves.
 
 use std::path::{Path, PathBuf};
 
@@ -10,9 +10,9 @@ use crate::{
     recovery::diagnose::cluster::{KubernetesDistribution, Step},
 };
 
-const OPENSHIFT: &str =
+const OPENSHIFT_ADVICE: &str =
     "OpenShift manages this etcd: use `/usr/local/bin/cluster-restore.sh BACKUP-DIR`";
-const RANCHER: [&str; 2] = ["k3s", "rke2"];
+const RANCHER_PROGRAMS: [&str; 2] = ["k3s", "rke2"];
 
 /// The server of k3s or RKE2 on this machine.
 #[derive(Clone, Debug)]
@@ -31,16 +31,17 @@ pub struct Managed {
 impl Managed {
     /// Looks for the files of such a server.
     pub fn find() -> Option<Self> {
-        RANCHER.into_iter().find_map(|program| {
-            let usual = format!("/var/lib/rancher/{program}");
+        RANCHER_PROGRAMS.into_iter().find_map(|program| {
+            let default_home = format!("/var/lib/rancher/{program}");
             let config_file = format!("/etc/rancher/{program}/config.yaml");
             let config = edited::read_text(config_file.as_ref()).unwrap_or_default();
             let config = yaml::read(&config).unwrap_or_default();
-            let home = config["data-dir"].as_str().unwrap_or(&usual);
+            let home = config["data-dir"].as_str().unwrap_or(&default_home);
             let data_dir = format!("{home}/server/db/etcd");
             Path::new(home).join("server").exists().then_some(Self {
                 program,
-                unit: KubernetesDistribution::from_db_path(&format!("{usual}/server/db"))?.unit,
+                unit: KubernetesDistribution::from_db_path(&format!("{default_home}/server/db"))?
+                    .unit,
                 rejoin: KubernetesDistribution::from_db_path(&data_dir)?
                     .rejoin_step("on this server"),
                 data_dir: data_dir.into(),
@@ -49,26 +50,28 @@ impl Managed {
     }
 }
 
+/// Builds the error that names the distribution's own restore command. `program` is k3s or RKE2.
+/// Returns `None` if there is no distribution.
 fn refusal(program: Option<&str>, is_openshift: bool) -> Option<Error> {
-    let reset = program.map(|it| format!("{it} manages this etcd: use `{it} server --cluster-reset --cluster-reset-restore-path=SNAPSHOT`"));
+    let reset = program.map(|name| format!("{name} manages this etcd: use `{name} server --cluster-reset --cluster-reset-restore-path=SNAPSHOT`"));
     Some(
-        refused(reset.or(is_openshift.then(|| OPENSHIFT.to_owned()))?)
+        refused(reset.or(is_openshift.then(|| OPENSHIFT_ADVICE.to_owned()))?)
             .hint(Hint::SnapshotForManager),
     )
 }
 
-/// The refusal of a machine that has the files of a distribution.
-pub(super) fn by_machine() -> Option<Error> {
+/// Returns an error if this machine has the files of a distribution.
+pub(super) fn refusal_for_machine() -> Option<Error> {
     refusal(
         Managed::find().map(|it| it.program),
         Path::new("/etc/kubernetes/static-pod-resources").exists(),
     )
 }
 
-/// The refusal of settings that a distribution wrote.
-pub(super) fn by_settings(text: &str) -> Option<Error> {
+/// Returns an error if a distribution wrote the settings in `text`.
+pub(super) fn refusal_for_settings(text: &str) -> Option<Error> {
     refusal(
-        RANCHER.into_iter().find(|it| text.contains(&format!("{it}/server/db"))),
+        RANCHER_PROGRAMS.into_iter().find(|it| text.contains(&format!("{it}/server/db"))),
         text.contains("openshift-etcd"),
     )
 }

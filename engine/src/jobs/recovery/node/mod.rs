@@ -1,8 +1,22 @@
 //! Decides how to stop the etcd of this machine, give it other data, and start it again.
 //!
-//! [`find`] reads the node's settings, [`Node::data`] what it holds, and [`Node::restore`] and [`Node::recover`] write its next data
-//! beside the present one. [`Node::exchange`] lists the [`Action`]s that remain. The caller executes them: this module starts no
-//! program, opens no connection, and moves no file.
+//! [`find()`] reads the node's settings, and [`Node::data`] describes its present data.
+//! [`Node::restore`] and [`Node::recover`] write the next data beside it. [`Node::exchange`] lists
+//! the [`Action`]s that remain. The caller executes them: this module starts no program, opens no
+//! connection, and moves no file.
+//!
+//! The submodules share these terms:
+//!
+//! - The *present data* is the `member` directory in the node's data dir, and the *next data* is
+//!   what will replace it.
+//! - An *exchange* stops etcd, moves the present data aside, moves the next data in, and starts
+//!   etcd again.
+//! - A systemd unit is *held* while it is stopped and kept from starting, also at a boot.
+//! - An *old dir* is another copy of the member's data, which somebody has moved or copied away
+//!   from its place.
+//! - etcd *founds* a cluster when it bootstraps a new one on an empty data dir.
+//! - The *node files* of a backup are the certificates and the configuration that were saved with
+//!   it.
 
 mod action;
 mod content;
@@ -79,21 +93,24 @@ pub struct Node {
     pub quota_bytes: u64,
     /// The files for TLS.
     pub certificates: Certificates,
-    /// The user that a unit names, as `USER:GROUP` or `USER:`. The caller must look it up, and make it the owner.
+    /// The user that a unit names, as `USER:GROUP` or `USER:`. The caller must look it up, and make
+    /// it the owner.
     pub user: Option<String>,
     /// Who must own the data; `None` for root.
     pub owner: Option<Owner>,
-    /// The release of etcd, if an image names it. For a unit, the caller must ask [`Node::program`].
+    /// The release of etcd, if an image names it. For a unit, the caller must ask
+    /// [`Node::program`].
     pub release: Option<Server>,
-    /// What the settings have that could not be followed.
+    /// Warnings about the parts of the settings that could not be interpreted.
     pub warnings: Vec<String>,
-    /// The prefix of Kubernetes' keys, if this etcd is the main store of an API server on this machine.
+    /// The prefix of Kubernetes' keys, if this etcd is the main store of an API server on this
+    /// machine.
     pub kubernetes_prefix: Option<String>,
     /// The addresses on which etcd listens, and which the machine must therefore have.
     pub addresses: Vec<IpAddr>,
     /// All files with its settings.
     pub settings_files: Vec<PathBuf>,
-    /// The node files with these settings, if the machine is yet to get them.
+    /// The node files that contain these settings, if they are not yet installed on the machine.
     files: Option<Arc<NodeFiles>>,
 }
 
@@ -112,23 +129,25 @@ pub struct Certificates {
 }
 
 impl Node {
-    /// The directory that an exchange replaces. The data dir around it may be a mount point, also in other Pods.
+    /// Returns the directory that an exchange replaces. The data dir itself cannot be renamed,
+    /// because it may be a mount point, also in other Pods.
     pub fn member_dir(&self) -> PathBuf {
         self.data_dir.join("member")
     }
 
-    /// The directory of the WAL's segments.
+    /// Returns the directory of the WAL's segments.
     pub fn log_dir(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.member_dir().join("wal"))
     }
 
-    /// The data dir in which the next data waits, one rename away from its place.
+    /// Returns the data dir in which the next data is written. A single rename moves it into place.
     pub fn staging_dir(&self) -> PathBuf {
         self.data_dir.join("etcdsnap-new")
     }
 
-    /// An unused path for the present data, which becomes a data dir of its own there.
+    /// Returns an unused path to which the present data can be moved. It becomes a data dir of its
+    /// own there.
     pub fn aside_dir(&self) -> PathBuf {
-        super::restore_nodes::aside(&self.data_dir, "old", &super::restore_nodes::stamp())
+        super::restore_nodes::aside_path(&self.data_dir, "old", &super::restore_nodes::timestamp())
     }
 }

@@ -1,4 +1,5 @@
-//! Finds the data that somebody has moved away, and recognises the cluster that etcd then founds by itself.
+//! Finds the data that somebody has moved away, and recognises the new cluster that etcd then
+//! bootstraps on the empty data dir.
 
 use std::{
     cmp::Reverse,
@@ -62,10 +63,12 @@ pub struct OldDir {
     /// Whether no client has written to it since its cluster was founded or restored.
     #[serde(default)]
     pub is_unused: bool,
-    /// Whether etcd started on a restore after its last write, and that restore is an old dir now too.
+    /// Whether etcd started on a restore after its last write, and that restore is an old dir now
+    /// too.
     #[serde(default)]
     pub has_successor: bool,
-    /// When etcd first started on it, in Unix seconds, if it is a restore to which clients have written.
+    /// When etcd first started on it, in Unix seconds, if it is a restore to which clients have
+    /// written.
     #[serde(skip)]
     in_service_since: Option<i64>,
     /// Whether `path` is a copy of the db alone.
@@ -114,24 +117,26 @@ impl OldDir {
     }
 }
 
-/// A cluster that etcd has founded on an empty data dir, and whose log is still in its first segment.
+/// A cluster that etcd has founded on an empty data dir, and whose log is still in its first
+/// segment.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Founding {
     /// Whether it began in the last day, after another history that an [`OldDir`] holds.
     pub follows_old_dir: bool,
-    /// Whether a client has written anything that Kubernetes does not write unasked.
+    /// Whether a client has written anything that Kubernetes does not write by itself.
     pub is_used: bool,
     /// Whether it lacks the configuration that `kubeadm init` stores.
     pub lacks_kubeadm_config: bool,
-    /// The first keys of those clients.
+    /// The first keys that such clients have written.
     pub keys: Vec<String>,
 }
 
 impl Node {
-    /// The other data dirs of this member, in and beside its data dir, whatever their clusters. The one that most likely has the
-    /// newest writes comes first. What a command has set aside on request is not among them.
+    /// Lists the other data dirs of this member, in and beside its data dir, whatever their
+    /// clusters. The one that most likely has the newest writes comes first. Data that a command
+    /// has set aside on request is left out.
     pub fn old_dirs(&self, reading: &Options) -> Vec<OldDir> {
         let files =
             MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).unwrap_or_default();
@@ -142,39 +147,42 @@ impl Node {
         if paths.is_empty() {
             return Vec::new();
         }
+
         let voters = self.voters(&files, reading).unwrap_or_default();
         let raft = reading.open_raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
-        let present = MemberLog::new(&files, wal, ids(&voters), reading);
-        let mut all = Vec::from_iter(
-            paths.into_iter().filter_map(|path| self.old_dir(path, &present, reading)),
+        let present = MemberLog::new(&files, wal, member_ids(&voters), reading);
+        let mut dirs = Vec::from_iter(
+            paths.into_iter().filter_map(|path| self.read_old_dir(path, &present, reading)),
         );
-        let last_restore = all.iter().filter_map(|dir| dir.in_service_since).max();
-        for dir in &mut all {
+
+        let last_restore = dirs.iter().filter_map(|dir| dir.in_service_since).max();
+        for dir in &mut dirs {
             dir.has_successor =
                 last_restore > dir.in_service_since && last_restore >= Some(dir.modified);
         }
+
         // A copy may be newer than its original, so within a cluster the raft index decides.
-        let times = Vec::from_iter(all.iter().map(|dir| (dir.cluster, dir.modified)));
+        let times = Vec::from_iter(dirs.iter().map(|dir| (dir.cluster, dir.modified)));
         let last_write_of = |cluster| {
             times.iter().filter(|(other, _)| *other == cluster).map(|(_, time)| *time).max()
         };
-        all.stable_sort_by_key(|dir| {
+        dirs.stable_sort_by_key(|dir| {
             let is_empty = dir.revision == Some(1) && dir.is_unused;
             let age = Reverse((last_write_of(dir.cluster), dir.last_index, dir.modified));
             (is_empty, dir.is_unused, dir.is_file, dir.has_successor, age)
         });
-        all
+        dirs
     }
 
-    /// The directories in which [`Node::old_dirs`] would look, but which cannot be listed.
+    /// Returns the directories in which [`Node::old_dirs`] would look, but which cannot be listed.
     pub fn unlisted_dirs(&self) -> Vec<PathBuf> {
-        let around = parent(&self.data_dir);
-        let mut places = subfolders(around);
+        let parent_dir = parent(&self.data_dir);
+        let mut places = subfolders(parent_dir);
         places.retain(|place| self.is_named_like_data_dir(place));
         places.extend(subfolders(&self.data_dir));
 
-        let mut dirs = vec![around.to_owned()];
+        let mut dirs = vec![parent_dir.to_owned()];
         for place in places {
             let inner =
                 ["member", "member/snap", "member/wal", "snap", "wal"].map(|it| place.join(it));
@@ -183,7 +191,8 @@ impl Node {
         }
 
         dirs.retain(|dir| {
-            let listed = fs::read_dir(dir).and_then(|mut all| all.try_for_each(|it| it.map(drop)));
+            let listed =
+                fs::read_dir(dir).and_then(|mut entries| entries.try_for_each(|it| it.map(drop)));
             let is_absent = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
             listed.is_err_and(|error| !is_absent(error.kind()))
         });
@@ -196,61 +205,80 @@ impl Node {
         name.contains("etcd") || name.contains(&*own_name)
     }
 
-    /// The WAL dir of the old member dir `member`, if the node has a separate one that somebody has moved or copied too.
+    /// Finds the WAL dir of the old member dir `member`, if the node has a separate one that
+    /// somebody has moved or copied too. Among this member's WAL dirs, it chooses the one whose
+    /// last write is closest in time to that of the db.
     pub(super) fn moved_wal_dir(&self, member: &Path, reading: &Options) -> Option<PathBuf> {
-        let present = self.wal_dir.as_ref()?;
-        let own = MemberFiles::list(member, None).ok()?;
-        if !own.segments.is_empty() {
+        let present_wal_dir = self.wal_dir.as_ref()?;
+        let files_without_wal = MemberFiles::list(member, None).ok()?;
+        if !files_without_wal.segments.is_empty() {
             return None;
         }
-        let db_time = modified(&own)?.seconds();
+        let db_time = last_write_time(&files_without_wal)?.seconds();
+
         // Either the WAL dir itself was renamed, or the directory around it.
-        let mut places = subfolders(parent(present));
-        let around = subfolders(parent(parent(present)));
-        places.extend(around.iter().filter_map(|it| Some(it.join(present.file_name()?))));
-        let distance = |place: &PathBuf| {
+        let mut places = subfolders(parent(present_wal_dir));
+        let outer_dirs = subfolders(parent(parent(present_wal_dir)));
+        places
+            .extend(outer_dirs.iter().filter_map(|it| Some(it.join(present_wal_dir.file_name()?))));
+
+        let time_distance = |place: &PathBuf| {
             let id = datadir::raft_identity(place)?.member;
             let files = MemberFiles::list(member, Some(place)).ok()?;
             let voters = self.voters(&files, reading)?;
             let voter = voters.iter().find(|voter| voter.id == Some(id))?;
             let is_own = voter.peer_urls.iter().any(|url| self.peer_urls.contains(url));
-            is_own.then_some(modified(&files)?.seconds().abs_diff(db_time))
+            is_own.then_some(last_write_time(&files)?.seconds().abs_diff(db_time))
         };
-        let others = places.into_iter().filter(|place| real_path(place) != real_path(present));
-        let (_, nearest) = others.filter_map(|place| Some((distance(&place)?, place))).min()?;
+        let others =
+            places.into_iter().filter(|place| real_path(place) != real_path(present_wal_dir));
+        let (_, nearest) =
+            others.filter_map(|place| Some((time_distance(&place)?, place))).min()?;
         Some(nearest)
     }
 
-    /// The member dirs in and beside the data dir, and the one that the unit's process uses. They may belong to any etcd.
+    /// Lists the member dirs in and beside the data dir, and the one that the unit's process uses.
+    /// They may belong to any etcd.
     pub(super) fn other_member_dirs(&self) -> BTreeSet<PathBuf> {
         let name =
             |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let is_alike = |path: &Path| self.is_named_like_data_dir(path);
-        let around = parent(&self.data_dir);
-        let mut places = [subfolders(&self.data_dir), subfolders(around)].concat();
+        let parent_dir = parent(&self.data_dir);
+        let mut places = [subfolders(&self.data_dir), subfolders(parent_dir)].concat();
         // Debian has /var/lib/etcd/default, and people move /var/lib/etcd.
-        if is_alike(around) {
-            places.extend(subfolders(parent(around)).into_iter().filter(|it| is_alike(it)));
+        if is_alike(parent_dir) {
+            places.extend(subfolders(parent(parent_dir)).into_iter().filter(|dir| is_alike(dir)));
         }
         places.extend(Vec::from_iter(
-            places.iter().filter(|it| is_alike(it)).flat_map(|it| subfolders(it)),
+            places.iter().filter(|dir| is_alike(dir)).flat_map(|dir| subfolders(dir)),
         ));
+
         if let Some(unit) = &self.unit {
-            let of_unit = open_dbs().into_iter().filter(|db| db.is_of_unit(unit) && !db.is_deleted);
-            let known = set_of(places.iter().filter_map(|it| it.canonicalize().ok()));
-            let members = of_unit.map(|db| parent(parent(&db.path)).to_owned());
-            places.extend(members.filter(|it| !known.contains(it) && !known.contains(parent(it))));
+            let unit_dbs =
+                open_dbs().into_iter().filter(|db| db.is_of_unit(unit) && !db.is_deleted);
+            let known = set_of(places.iter().filter_map(|dir| dir.canonicalize().ok()));
+            let members = unit_dbs.map(|db| parent(parent(&db.path)).to_owned());
+            places
+                .extend(members.filter(|dir| !known.contains(dir) && !known.contains(parent(dir))));
         }
-        let own = self.member_dir().canonicalize().ok();
+
+        let own_dir = self.member_dir().canonicalize().ok();
         let is_set_aside =
-            |path: &Path| path.ancestors().take(2).any(|it| name(it).contains("etcdsnap-"));
+            |path: &Path| path.ancestors().take(2).any(|dir| name(dir).contains("etcdsnap-"));
         let members = places.into_iter().flat_map(|place| [place.join("member"), place]);
-        set_of(members.filter(|it| {
-            datadir::is_member(it) && it.canonicalize().ok() != own && !is_set_aside(it)
+        set_of(members.filter(|dir| {
+            datadir::is_member(dir) && dir.canonicalize().ok() != own_dir && !is_set_aside(dir)
         }))
     }
 
-    fn old_dir(&self, path: PathBuf, present: &MemberLog<'_>, reading: &Options) -> Option<OldDir> {
+    /// Describes the member dir or the copy of a db at `path`, and compares it with the `present`
+    /// data. Returns `None` if it belongs to another etcd.
+    fn read_old_dir(
+        &self,
+        path: PathBuf,
+        present: &MemberLog<'_>,
+        reading: &Options,
+    ) -> Option<OldDir> {
         let (is_file, wal_dir) = (path.is_file(), self.moved_wal_dir(&path, reading));
         let files = if is_file {
             MemberFiles {
@@ -272,16 +300,17 @@ impl Node {
         if !self.is_of_this_member(&files, &voters) {
             return None;
         }
+
         let identity = datadir::raft_identity(&files.wal_dir);
         let raft = reading.open_raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
-        let log = MemberLog::new(&files, wal, ids(&voters), reading);
+        let log = MemberLog::new(&files, wal, member_ids(&voters), reading);
         let revision = revision_in(&files.db, reading);
         let is_unused = self.is_unused(&log) || (is_file && revision == Some(1));
         Some(OldDir {
             cluster: identity.map(|it| it.cluster),
             revision,
-            modified: modified(&files).map_or(0, Time::seconds),
+            modified: last_write_time(&files).map_or(0, Time::seconds),
             others: self.others(voters, identity.map(|it| it.member)),
             is_running: datadir::is_running(&files) == Some(true),
             last_index: log.last_index(),
@@ -301,7 +330,8 @@ impl Node {
         })
     }
 
-    /// Whether `files`, which list `voters`, were written for this member and not for another etcd of the machine.
+    /// Whether `files`, which list `voters`, were written for this member and not for another etcd
+    /// of the machine.
     fn is_of_this_member(&self, files: &MemberFiles, voters: &[Voter]) -> bool {
         let member = datadir::raft_identity(&files.wal_dir).map(|it| it.member);
         // etcd may have begun a new WAL, with another id, beside a db that had lost its own.
@@ -313,11 +343,13 @@ impl Node {
         if owners.iter().any(|owner| has_own_url(&owner.peer_urls, &self.peer_urls)) {
             return true;
         }
+
         let has_own_name =
             files.member.to_string_lossy().starts_with(&*self.data_dir.to_string_lossy());
         match owners[..] {
             [] => has_own_name && datadir::is_running(files) != Some(true),
-            // A restore without flags leaves this peer URL. A server publishes its own name and client URLs at its start.
+            // A restore without flags leaves this peer URL. A server publishes its own name and
+            // client URLs at its start.
             [only] if only.peer_urls == [DEFAULT_PEER_URL] => {
                 only.client_urls.is_empty() || has_own_url(&only.client_urls, &self.client_urls)
             }
@@ -329,15 +361,17 @@ impl Node {
         }
     }
 
-    /// Describes the node's data if it is such a cluster. `old` are its [`Node::old_dirs`].
+    /// Describes the node's data if it is a newly founded cluster, as [`Founding`] defines it.
+    /// `old` are the node's [`Node::old_dirs`].
     pub fn founding(
         &self,
         old: &[OldDir],
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Founding> {
-        const NAMED: usize = 5;
-        const YOUNG_SECONDS: i64 = 24 * 3600;
+        const MAX_NAMED_KEYS: usize = 5;
+        const DAY_SECONDS: i64 = 24 * 3600;
+
         let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).ok()?;
         let [(_, segment)] = files.segments.as_slice() else { return None };
         let raft = reading.open_raft_files(&files).ok()?;
@@ -351,36 +385,41 @@ impl Node {
         if has_new_wal(&files, raft.as_log(), reading) {
             return None;
         }
+
         let now = SystemTime::now();
         let created = Time::from(segment.metadata().and_then(|it| it.created()).unwrap_or(now));
         // A copy of a WAL is a new file with old requests.
         let starts = Processes::of_log(raft.as_log()).starts();
-        let born = starts.first().map_or(created, |first| first.time.min(created)).seconds();
+        let founded_at = starts.first().map_or(created, |first| first.time.min(created)).seconds();
         let is_earlier = |dir: &OldDir| {
             let other = MemberFiles::list(&dir.path, dir.wal_dir.as_deref())
                 .ok()
                 .and_then(|files| reading.open_raft_files(&files).ok());
-            dir.modified <= born
+            dir.modified <= founded_at
                 && other.is_none_or(|it| {
                     log.last_shared_index(&WalEntries::from_wal(it.as_log(), true).entries)
                         .is_none()
                 })
         };
-        let follows_old_dir =
-            Time::from(now).seconds() - born < YOUNG_SECONDS && old.first().is_some_and(is_earlier);
-        // The db may be one that etcd has created in place of a lost one.
-        let logged = self.logged(&log);
-        self.ask(reading, progress, |store, _| {
+        let follows_old_dir = Time::from(now).seconds() - founded_at < DAY_SECONDS
+            && old.first().is_some_and(is_earlier);
+
+        // The log counts too, because etcd may have created the db in place of a lost one.
+        let logged = self.logged_writes(&log);
+        self.query_store(reading, progress, |store, _| {
             let view = View::latest(&KeySpace::open(store)?, progress)?;
-            let put = logged.iter().filter(|it| it.value.is_some()).map(|it| it.key.as_slice());
-            let all = set_of(view.all_keys().iter().copied().chain(put));
-            let asked = all.iter().filter(|key| !is_unasked(self.prefix(), key));
-            let keys = Vec::from_iter(asked.take(NAMED).map(|key| key.escape_ascii().to_string()));
+            let logged_keys =
+                logged.iter().filter(|it| it.value.is_some()).map(|it| it.key.as_slice());
+            let all_keys = set_of(view.all_keys().iter().copied().chain(logged_keys));
+            let user_keys = all_keys.iter().filter(|key| !is_unasked(self.prefix(), key));
+            let keys = Vec::from_iter(
+                user_keys.take(MAX_NAMED_KEYS).map(|key| key.escape_ascii().to_string()),
+            );
             Ok(Founding {
                 follows_old_dir,
                 // Somebody may have deleted every key.
                 is_used: !keys.is_empty() || (view.all_keys().is_empty() && view.revision() > 1),
-                lacks_kubeadm_config: !all.contains(
+                lacks_kubeadm_config: !all_keys.contains(
                     format!("{}/configmaps/kube-system/kubeadm-config", self.prefix()).as_bytes(),
                 ),
                 keys,
@@ -389,16 +428,17 @@ impl Node {
     }
 }
 
-fn ids(voters: &[Voter]) -> Vec<MemberId> {
+fn member_ids(voters: &[Voter]) -> Vec<MemberId> {
     voters.iter().filter_map(|voter| voter.id).collect()
 }
 
-/// When the log was last written, or else the db.
-pub(super) fn modified(files: &MemberFiles) -> Option<Time> {
+/// Returns when the last WAL segment was written, or the db if there is no segment.
+pub(super) fn last_write_time(files: &MemberFiles) -> Option<Time> {
     let last = files.segments.last().map_or(&files.db, |(_, path)| path);
     last.metadata().and_then(|it| it.modified()).ok().map(Time::from)
 }
 
+/// Lists the directories in `directory`, without links. Errors are ignored.
 pub(super) fn subfolders(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries

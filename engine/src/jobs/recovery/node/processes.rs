@@ -19,12 +19,13 @@ pub(super) struct ServiceProcess {
     pub unit: Option<String>,
 }
 
-/// The processes of `program` that systemd has started. Any user or Pod may run a program of that name.
+/// Lists the processes of `program` that systemd has started as system services. Other processes do
+/// not count, because any user or Pod may run a program of that name.
 pub(super) fn services(program: &str) -> Vec<ServiceProcess> {
     let read = |process: Process| {
         let groups = process.cgroups();
-        let of_system = groups.iter().filter(|group| !group.contains("/user.slice/"));
-        let unit = of_system
+        let system_groups = groups.iter().filter(|group| !group.contains("/user.slice/"));
+        let unit = system_groups
             .filter_map(|group| group.rsplit('/').next())
             .find(|name| name.ends_with(".service"))?;
         Some(ServiceProcess { arguments: process.arguments()?, unit: Some(unit.to_owned()) })
@@ -56,8 +57,9 @@ impl OpenDb {
     }
 }
 
+/// Lists the dbs that the processes named etcd have open, including deleted ones.
 pub(super) fn open_dbs() -> Vec<OpenDb> {
-    let mut all = Vec::new();
+    let mut dbs = Vec::new();
     for process in Process::named("etcd") {
         for link in process.descriptors() {
             let Ok(target) = fs::read_link(&link) else { continue };
@@ -66,11 +68,11 @@ pub(super) fn open_dbs() -> Vec<OpenDb> {
                 let groups = process.cgroups();
                 let arguments = process.arguments().unwrap_or_default();
                 let path = target.with_file_name("db");
-                all.push(OpenDb { path, is_deleted, link, groups, arguments });
+                dbs.push(OpenDb { path, is_deleted, link, groups, arguments });
             }
         }
     }
-    all
+    dbs
 }
 
 /// A db that this node's etcd has open, and that is not the one in its data dir.
@@ -84,66 +86,67 @@ pub struct DetachedDb {
 }
 
 /// The device and the inode of a file.
-fn identity(path: &Path) -> Option<(u64, u64)> {
+fn file_id(path: &Path) -> Option<(u64, u64)> {
     path.metadata().ok().map(|file| (file.dev(), file.ino()))
 }
 
-/// The identities of the entries of `directory`, or of the files behind them.
-fn identities_in(directory: &Path) -> impl Iterator<Item = (u64, u64)> {
-    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|it| identity(&it.path()))
+/// The [`file_id`] of each entry of `directory`. Links are followed.
+fn file_ids_in(directory: &Path) -> impl Iterator<Item = (u64, u64)> {
+    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|it| file_id(&it.path()))
 }
 
 impl Node {
-    /// Looks for the process of this node's etcd, and returns its db unless that is in the data dir.
+    /// Looks for the process of this node's etcd, and returns its db unless that is in the data
+    /// dir.
     pub fn detached_db(&self) -> Option<DetachedDb> {
         let own_path = self.member_dir().join("snap/db");
-        let device = self.data_dir.ancestors().find_map(identity)?.0;
-        let wal_files = Vec::from_iter(identities_in(&self.log_dir()));
+        let device = self.data_dir.ancestors().find_map(file_id)?.0;
+        let wal_files = Vec::from_iter(file_ids_in(&self.log_dir()));
 
         let is_certainly_own = |db: &&OpenDb| {
             self.unit.as_ref().is_some_and(|unit| db.is_of_unit(unit))
-                || identities_in(parent(&db.link)).any(|open| wal_files.contains(&open))
+                || file_ids_in(parent(&db.link)).any(|open| wal_files.contains(&open))
         };
         // A process in a container is outside the unit, and its paths are those in the container.
         let may_be_own = |db: &&OpenDb| {
             let was_on_own_disk = db.is_deleted
                 && db.path.ends_with("member/snap/db")
-                && identity(&db.link).is_some_and(|(on, _)| on == device);
+                && file_id(&db.link).is_some_and(|(db_device, _)| db_device == device);
             (db.path == own_path || was_on_own_disk)
                 && !db.groups.iter().any(|group| group.contains("/user.slice/"))
                 && !names_other_member(&db.arguments, &self.name, &self.peer_urls)
         };
 
-        let all = open_dbs();
-        let mut own = Vec::from_iter(all.iter().filter(is_certainly_own));
-        if own.is_empty() {
-            own.extend(all.iter().filter(may_be_own));
+        let dbs = open_dbs();
+        let mut own_dbs = Vec::from_iter(dbs.iter().filter(is_certainly_own));
+        if own_dbs.is_empty() {
+            own_dbs.extend(dbs.iter().filter(may_be_own));
         }
-        own.retain(|db| identity(&db.link) != identity(&own_path));
-        let (first, others) = own.split_first()?;
-        let is_unambiguous = others.iter().all(|db| identity(&db.link) == identity(&first.link));
+        own_dbs.retain(|db| file_id(&db.link) != file_id(&own_path));
+        let (first, others) = own_dbs.split_first()?;
+        let is_unambiguous = others.iter().all(|db| file_id(&db.link) == file_id(&first.link));
         is_unambiguous
             .then(|| DetachedDb { link: first.link.clone(), is_deleted: first.is_deleted })
     }
 }
 
-/// Whether the `arguments` of a running etcd show that it is not the member with this `name` and these `peer_urls`. A second etcd on
-/// a node, such as the one for events, often has the same name, but another port. The hosts are not compared, because a manifest may
-/// give them as variables.
+/// Whether the `arguments` of a running etcd show that it is not the member with this `name` and
+/// these `peer_urls`. A second etcd on a node, such as the one for events, often has the same name,
+/// but another port. The hosts are not compared, because a manifest may give them as variables.
 fn names_other_member(arguments: &[String], name: &str, peer_urls: &[String]) -> bool {
     let has_own_port = |url: &str| {
         let port = HostPort::split(url).map(|address| address.port);
         peer_urls.iter().any(|own| HostPort::split(own).map(|address| address.port) == port)
     };
-    let advertised = value(arguments, "--initial-advertise-peer-urls");
-    value(arguments, "--name").is_some_and(|running| running != name)
+    let advertised = flag_value(arguments, "--initial-advertise-peer-urls");
+    flag_value(arguments, "--name").is_some_and(|running| running != name)
         || advertised.is_some_and(|urls| !urls.split(',').any(has_own_port))
 }
 
 /// The last value of `flag` among `arguments`.
-pub(super) fn value<'a>(arguments: &'a [String], flag: &str) -> Option<&'a str> {
-    arguments.iter().enumerate().rev().find_map(|(at, word)| match word.strip_prefix(flag)? {
-        "" => arguments.get(at + 1).map(String::as_str),
+pub(super) fn flag_value<'a>(arguments: &'a [String], flag: &str) -> Option<&'a str> {
+    arguments.iter().enumerate().rev().find_map(|(index, word)| match word.strip_prefix(flag)? {
+        "" => arguments.get(index + 1).map(String::as_str),
         rest => rest.strip_prefix('='),
     })
 }

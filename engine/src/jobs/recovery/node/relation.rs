@@ -1,4 +1,5 @@
-//! Compares an old data dir with the node's present data by their raft logs. This works with a damaged db, and while etcd runs.
+//! Compares an old data dir with the node's present data by their raft logs. This works with a
+//! damaged db, and while etcd runs.
 
 use std::path::PathBuf;
 
@@ -6,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Node,
-    data::glance,
+    data::query_db,
     db_copies::have_conflicting_records,
-    history::requested,
-    old_dirs::modified,
+    history::requested_writes,
+    old_dirs::last_write_time,
     unasked::{is_routine, is_unasked},
 };
 use crate::{
@@ -34,11 +35,13 @@ use crate::{
 pub enum Relation {
     /// It is an earlier state of the same raft log.
     Behind,
-    /// It continues the same raft log, or a restore that followed it, with more writes, and the present data has taken none since.
+    /// It continues the same raft log, or a restore that followed it, with more writes, and the
+    /// present data has taken none since.
     Ahead,
     /// Both continue the same history, each with writes of its own.
     Forked,
-    /// After its last write, etcd started on a restore in its place, or on another cluster to which clients have written.
+    /// After its last write, etcd started on a restore in its place, or on another cluster to which
+    /// clients have written.
     Replaced,
     /// The files do not show it.
     #[default]
@@ -73,7 +76,7 @@ impl<'a> MemberLog<'a> {
     ) -> Self {
         let identity = raft_identity(&files.wal_dir);
         let applied =
-            glance(&files.db, reading, |store| Ok(MetaRecords::read(store)?.0.consistent_index));
+            query_db(&files.db, reading, |store| Ok(MetaRecords::read(store)?.0.consistent_index));
         Self {
             wal,
             entries: wal
@@ -84,27 +87,28 @@ impl<'a> MemberLog<'a> {
             cluster: identity.map(|identity| identity.cluster),
             member: identity.map(|identity| identity.member),
             voters,
-            modified: modified(files).map_or(0, Time::seconds),
-            created: created(files).map(Time::seconds),
+            modified: last_write_time(files).map_or(0, Time::seconds),
+            created: wal_creation_time(files).map(Time::seconds),
             has_new_wal: wal.is_some_and(|wal| has_new_wal(files, wal, reading)),
         }
     }
 
-    /// The last entry that its WAL or its db has.
+    /// The index of the last entry that its WAL or its db has.
     pub fn last_index(&self) -> u64 {
-        self.last_logged().max(self.applied)
+        self.last_wal_index().max(self.applied)
     }
 
     pub fn is_restored(&self) -> bool {
         self.entries.restore_index.is_some()
     }
 
-    fn last_logged(&self) -> u64 {
+    fn last_wal_index(&self) -> u64 {
         self.entries.entries.last().map_or(0, |entry| entry.index)
     }
 
-    /// Without a WAL, only the members in the db tell the cluster.
-    fn has_cluster_of(&self, other: &Self) -> bool {
+    /// Whether both belong to the same cluster. If one has no WAL, and thus no cluster id, the
+    /// member ids in its db decide.
+    fn has_same_cluster(&self, other: &Self) -> bool {
         match (self.cluster, other.cluster) {
             (Some(own), Some(theirs)) => own == theirs,
             (Some(_), None) => self.member.is_some_and(|id| other.voters.contains(&id)),
@@ -117,10 +121,11 @@ impl<'a> MemberLog<'a> {
     /// Whether its WAL has every entry after those in the db of `old`.
     pub fn continues_db_of(&self, old: &Self) -> bool {
         old.applied > 0
-            && (self.entries.has_entry(old.applied + 1) || self.last_logged() == old.applied)
+            && (self.entries.has_entry(old.applied + 1) || self.last_wal_index() == old.applied)
     }
 
-    /// Whether its db is one of the member in its WAL, and not a file of another cluster.
+    /// Whether its db lists the member that its WAL names, and is thus not a file of another
+    /// cluster.
     fn has_own_db(&self) -> bool {
         self.member.is_some_and(|id| self.voters.contains(&id))
     }
@@ -130,7 +135,8 @@ impl<'a> MemberLog<'a> {
         Some(self.own_starts().first()?.seconds())
     }
 
-    /// When this member's processes started, by the ids of their requests. The earliest comes first.
+    /// When this member's processes started, by the ids of their requests. The earliest comes
+    /// first.
     fn own_starts(&self) -> Vec<Time> {
         let starts = self.wal.into_iter().flat_map(|wal| Processes::of_log(wal).starts());
         starts.filter(|start| start.member_id == self.member).map(|start| start.time).collect()
@@ -147,7 +153,8 @@ impl<'a> MemberLog<'a> {
         self.entries.after(first.map_or(u64::MAX, |first| first.entry.index.saturating_sub(1)))
     }
 
-    /// Whether its WAL began at `time` or later. A copy has new files, so the ids of the requests must show it too.
+    /// Whether its WAL began at `time` or later. A copy has new files, so the ids of the requests
+    /// must show it too.
     fn began_after(&self, time: i64) -> bool {
         let Some(wal) = self.wal else { return false };
         self.created >= Some(time)
@@ -157,19 +164,23 @@ impl<'a> MemberLog<'a> {
 
 /// Whether etcd began `wal` beside the db in `files`, which already had data.
 pub(super) fn has_new_wal(files: &MemberFiles, wal: &Log<'_>, reading: &Options) -> bool {
-    glance(&files.db, reading, |store| {
+    query_db(&files.db, reading, |store| {
         Ok(was_wal_recreated_for_existing_db(files, wal, store.db()))
     }) == Some(true)
 }
 
-/// When the first segment of the WAL was created. A copy that keeps the times of its files is as old as its original.
-pub(super) fn created(files: &MemberFiles) -> Option<Time> {
+/// Returns when the first segment of the WAL was created. A copy that keeps the times of its files
+/// is as old as its original.
+pub(super) fn wal_creation_time(files: &MemberFiles) -> Option<Time> {
     let (_, first) = files.segments.first()?;
     let file = first.metadata().ok()?;
     [file.created(), file.modified()].into_iter().flatten().min().map(Time::from)
 }
 
 impl Node {
+    /// Decides how `old` relates to the `present` data. An entry that both logs share is the best
+    /// evidence. Without one, it compares the times at which etcd started, the files' times, the
+    /// raft indexes and the records.
     pub(super) fn relation(
         &self,
         old: &MemberLog<'_>,
@@ -177,7 +188,7 @@ impl Node {
         reading: &Options,
     ) -> Relation {
         if let Some(shared) = present.entries.last_shared_index(&old.entries.entries) {
-            return self.relation_after(shared, old, present);
+            return self.relation_after_shared(shared, old, present);
         }
         if let Some(relation) = self.relation_after_purge(old, present) {
             return relation;
@@ -188,8 +199,10 @@ impl Node {
         if self.was_founded_beside(old, present) {
             return Relation::Forked;
         }
+
         if present.is_restored() {
-            // People restore into a new directory while the old etcd still runs, so only the start counts.
+            // People restore into a new directory while the old etcd still runs, so only the start
+            // counts.
             let is_later = present.first_start() >= Some(old.modified);
             if is_later {
                 return Relation::Replaced;
@@ -199,7 +212,8 @@ impl Node {
                 return Relation::Unknown;
             }
         }
-        let is_same_log = old.has_cluster_of(present)
+
+        let is_same_log = old.has_same_cluster(present)
             && present.entries.first_conflict_with(&old.entries.entries, 0).is_none();
         let is_behind = old.last_index() <= present.last_index();
         // A WAL with every entry would have the requests of an earlier state too.
@@ -207,7 +221,8 @@ impl Node {
         if !may_be_earlier_state && present.began_after(old.modified) {
             return if self.is_unused(present) { Relation::Unknown } else { Relation::Replaced };
         }
-        if !old.has_cluster_of(present) || old.last_index() == 0 || present.last_index() == 0 {
+
+        if !old.has_same_cluster(present) || old.last_index() == 0 || present.last_index() == 0 {
             Relation::Unknown
         } else if present.has_own_db()
             && !self.is_unused(old)
@@ -275,7 +290,8 @@ impl Node {
         None
     }
 
-    /// The relation if the present data is from before the restore or the recovery that began the cluster of `old`.
+    /// The relation if the present data is from before the restore or the recovery that began the
+    /// cluster of `old`.
     fn relation_of_later_cluster(
         &self,
         old: &MemberLog<'_>,
@@ -283,7 +299,7 @@ impl Node {
     ) -> Option<Relation> {
         // A cluster that etcd has founded on an empty data dir continues nothing.
         let has_other_origin =
-            old.is_restored() || (!old.entries.has_entry(1) && !old.has_cluster_of(present));
+            old.is_restored() || (!old.entries.has_entry(1) && !old.has_same_cluster(present));
         if !has_other_origin || self.is_unused(old) || self.is_unused(present) {
             return None;
         }
@@ -305,28 +321,29 @@ impl Node {
         is_founded_later
             && old.entries.has_entry(1)
             && !old.is_restored()
-            && !old.has_cluster_of(present)
+            && !old.has_same_cluster(present)
             && !self.is_unused(old)
             && !self.is_unused(present)
     }
 
     /// The relation of two logs that are equal up to the entry `shared`.
-    fn relation_after(
+    fn relation_after_shared(
         &self,
         shared: u64,
         old: &MemberLog<'_>,
         present: &MemberLog<'_>,
     ) -> Relation {
-        let has_rival = present.entries.first_conflict_with(&old.entries.entries, shared).is_some();
-        let (first, last) = if has_rival {
-            // A later leader may have overruled the entries that were not committed.
+        let has_conflict =
+            present.entries.first_conflict_with(&old.entries.entries, shared).is_some();
+        let (first, last) = if has_conflict {
+            // A later leader may have overwritten the entries that were not committed.
             (shared, old.entries.commit_index.max(old.applied))
         } else {
             (shared.max(present.applied), u64::MAX)
         };
-        let (_, later) = split_after_index(old.entries.up_to(last), first);
-        let is_db_further = old.applied > old.last_logged().max(present.last_index());
-        if !is_db_further && !self.has_write(later, is_routine) {
+        let (_, later_entries) = split_after_index(old.entries.up_to(last), first);
+        let is_db_further = old.applied > old.last_wal_index().max(present.last_index());
+        if !is_db_further && !self.has_write(later_entries, is_routine) {
             Relation::Behind
         } else if self.has_write(present.entries.after(shared), is_unasked) {
             Relation::Forked
@@ -339,14 +356,14 @@ impl Node {
     pub(super) fn is_unused(&self, log: &MemberLog<'_>) -> bool {
         log.entries.has_entry(1)
             && !log.has_new_wal
-            && log.applied <= log.last_logged()
-            && log.entries.last_index_including_unreadable <= log.last_logged()
+            && log.applied <= log.last_wal_index()
+            && log.entries.last_index_including_unreadable <= log.last_wal_index()
             && !self.has_write(&log.entries.entries, is_unasked)
     }
 
     /// Whether one of `entries` asks for a write of a key that `is_ignored` does not accept.
     fn has_write(&self, entries: &[EntryRef<'_>], is_ignored: fn(&str, &[u8]) -> bool) -> bool {
-        let mut writes = entries.iter().flat_map(|entry| requested(entry, false));
+        let mut writes = entries.iter().flat_map(|entry| requested_writes(entry, false));
         writes.any(|write| !is_ignored(self.prefix(), &write.key))
     }
 }

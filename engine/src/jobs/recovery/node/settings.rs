@@ -12,67 +12,76 @@ use crate::{
     recovery::start_command::DEFAULT_QUOTA,
 };
 
+/// The peer URL that etcd, and a restore, use if none is given.
 pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 impl Node {
+    /// Builds a node from the etcd flags in `launcher`, which was read from `path`. The caller
+    /// fills in the unit and the kubelet.
     pub(super) fn read(path: &Path, launcher: &Launcher) -> Result<Self, Error> {
-        let of = |error: manifest::Error| refused(error.to_string()).at(path);
-        let or = |flag, default: &str| {
+        let to_error = |error: manifest::Error| refused(error.to_string()).at(path);
+        let setting_or = |flag, default: &str| {
             launcher
                 .setting(flag)
                 .map(|value| value.unwrap_or_else(|| default.to_owned()))
-                .map_err(of)
+                .map_err(to_error)
         };
         let directory = |flag| match launcher {
             Launcher::Pod(pod, _) => Ok(pod.directory(flag)?.map(|it| it.on(&it.host_path))),
             Launcher::Service(service, ..) => service.directory(flag),
         };
-        let unset = || {
+        let no_data_dir = || {
             refused("--data-dir is not set: add the flag, or specify the file that contains it")
                 .at(path)
         };
-        let data_dir = directory("--data-dir").map_err(of)?.ok_or_else(unset)?;
+
+        let data_dir = directory("--data-dir").map_err(to_error)?.ok_or_else(no_data_dir)?;
         let peer_urls =
-            PeerUrl::parse_list(&or("--initial-advertise-peer-urls", DEFAULT_PEER_URL)?).map_err(
-                |error| refused(format!("--initial-advertise-peer-urls: {error}")).at(path),
-            )?;
-        let listened = or("--listen-client-urls", "http://localhost:2379")?
+            PeerUrl::parse_list(&setting_or("--initial-advertise-peer-urls", DEFAULT_PEER_URL)?)
+                .map_err(|error| {
+                    refused(format!("--initial-advertise-peer-urls: {error}")).at(path)
+                })?;
+
+        let listen_urls = setting_or("--listen-client-urls", "http://localhost:2379")?
             .replace("//0.0.0.0:", "//127.0.0.1:")
             .replace("//[::]:", "//[::1]:");
-        let advertised = or("--advertise-client-urls", "")?;
+        let advertised = setting_or("--advertise-client-urls", "")?;
         let mut client_urls = Vec::new();
-        for url in listened.split(',').chain(advertised.split(',')).map(|url| url.trim().to_owned())
+        for url in
+            listen_urls.split(',').chain(advertised.split(',')).map(|url| url.trim().to_owned())
         {
             if !url.is_empty() && !client_urls.contains(&url) {
                 client_urls.push(url);
             }
         }
-        let quota_bytes = match or("--quota-backend-bytes", "")?.parse::<i64>() {
+
+        let quota_bytes = match setting_or("--quota-backend-bytes", "")?.parse::<i64>() {
             Ok(0) | Err(_) => DEFAULT_QUOTA,
             // A negative number turns the quota off.
             Ok(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
         };
-        let bound = format!("{listened},{}", or("--listen-peer-urls", "")?);
-        let addresses = bound
+        let bound_urls = format!("{listen_urls},{}", setting_or("--listen-peer-urls", "")?);
+        let addresses = bound_urls
             .split(',')
             .filter_map(|url| Some(url.split('/').nth(2)?.parse::<SocketAddr>().ok()?.ip()));
+
         let mut node = Self {
             kubernetes_prefix: None,
             addresses: addresses.filter(|it| !it.is_loopback() && !it.is_unspecified()).collect(),
             settings_files: vec![path.to_owned()],
             manifest: path.to_owned(),
-            name: or("--name", "default")?,
+            name: setting_or("--name", "default")?,
             peer_urls: peer_urls.iter().map(ToString::to_string).collect(),
             client_urls,
             wal_dir: directory("--wal-dir")
-                .map_err(of)?
+                .map_err(to_error)?
                 .filter(|it| *it != data_dir.join("member/wal")),
             unit: None,
             program: None,
             kubelet: None,
             listed: Vec::new(),
             quota_bytes,
-            certificates: Certificates::of(launcher),
+            certificates: Certificates::from_launcher(launcher),
             user: None,
             owner: dir_owner_if_run_as_root(&data_dir.join("member"))
                 .or_else(|| dir_owner_if_run_as_root(&data_dir)),
@@ -81,8 +90,10 @@ impl Node {
             files: None,
             data_dir,
         };
-        node.listed =
-            node.listed_in(&or("--initial-cluster", "")?).map_err(|error| error.at(path))?;
+
+        node.listed = node
+            .other_initial_members(&setting_or("--initial-cluster", "")?)
+            .map_err(|error| error.at(path))?;
         match launcher {
             Launcher::Pod(pod, release) => {
                 (node.owner, node.release) = (pod.owner().or(node.owner), release.clone().ok());
@@ -96,29 +107,34 @@ impl Node {
         Ok(node)
     }
 
-    fn listed_in(&self, initial_cluster: &str) -> Result<Vec<Voter>, Error> {
+    /// Returns the members in `initial_cluster`, the value of `--initial-cluster`, other than this
+    /// node.
+    fn other_initial_members(&self, initial_cluster: &str) -> Result<Vec<Voter>, Error> {
         if initial_cluster.is_empty() {
             return Ok(Vec::new());
         }
-        let all = InitialCluster::parse(initial_cluster)
+        let cluster = InitialCluster::parse(initial_cluster)
             .map_err(crate::recovery::restore::Error::from)?;
-        let voters = all.names().filter(|name| *name != self.name).map(|name| {
-            let urls = all.peer_urls(name).unwrap_or_default().iter().map(ToString::to_string);
+        let voters = cluster.names().filter(|name| *name != self.name).map(|name| {
+            let urls = cluster.peer_urls(name).unwrap_or_default().iter().map(ToString::to_string);
             Voter::new(None, name.to_owned(), urls.collect(), Vec::new())
         });
         Ok(self.others(voters.collect(), None))
     }
 
-    /// Takes `kubelet`, unless it has nothing to do with this etcd.
+    /// Attaches `kubelet` to the node if it runs this etcd or an API server that uses it, and adds
+    /// that API server's certificates. In any case, it determines the prefix of Kubernetes' keys.
     pub(super) fn add_kubelet(&mut self, kubelet: Kubelet) {
         let api_server = kubelet.api_server.as_ref();
-        let plain = |url: &str| url.trim_end_matches('/').replace("//localhost:", "//127.0.0.1:");
-        let is_own = |url: &str| self.client_urls.iter().any(|own| plain(own) == plain(url));
-        let of_pod = api_server.filter(|it| it.etcd_servers.iter().any(|url| is_own(url)));
-        let of_service = || {
+        let normalise =
+            |url: &str| url.trim_end_matches('/').replace("//localhost:", "//127.0.0.1:");
+        let is_own =
+            |url: &str| self.client_urls.iter().any(|own| normalise(own) == normalise(url));
+        let api_server_pod = api_server.filter(|it| it.etcd_servers.iter().any(|url| is_own(url)));
+        let prefix_of_service = || {
             let arguments = processes::services("kube-apiserver").pop()?.arguments;
-            let prefix = processes::value(&arguments, "--etcd-prefix").unwrap_or("registry");
-            processes::value(&arguments, "--etcd-servers")?
+            let prefix = processes::flag_value(&arguments, "--etcd-prefix").unwrap_or("registry");
+            processes::flag_value(&arguments, "--etcd-servers")?
                 .split(',')
                 .any(is_own)
                 .then(|| prefix.trim_matches('/').to_owned())
@@ -127,12 +143,13 @@ impl Node {
         let is_stacked = api_server.is_none()
             && kubelet.etcd.iter().any(|pod| pod.name == "etcd")
             && Path::new("/etc/kubernetes/pki/apiserver.crt").exists();
-        let prefix = of_pod
+        let prefix = api_server_pod
             .map(|it| it.prefix.clone())
-            .or_else(of_service)
+            .or_else(prefix_of_service)
             .or(is_stacked.then(|| "registry".to_owned()));
         self.kubernetes_prefix = prefix.map(|prefix| format!("/{prefix}"));
-        if kubelet.etcd.is_none() && of_pod.is_none() {
+
+        if kubelet.etcd.is_none() && api_server_pod.is_none() {
             return;
         }
         if kubelet.reserves.is_none() {
@@ -141,6 +158,7 @@ impl Node {
                     .to_owned(),
             );
         }
+
         let Certificates { clients, needed, .. } = &mut self.certificates;
         if let Some(api_server) = api_server {
             // With authentication on, this is the certificate that may change Kubernetes' keys.
@@ -152,16 +170,18 @@ impl Node {
         self.kubelet = Some(kubelet);
     }
 
-    /// Checks that a rename of `member` moves all of the data, and that the next boot shows the same directories.
+    /// Checks that a rename of `member` moves all of the data, and that the next boot shows the
+    /// same directories.
     ///
     /// # Errors
     /// If a part of `member` is a mount point or a link, or a disk of etcd is not mounted.
     pub fn require_exchangeable(&self) -> Result<(), Error> {
         let parts = ["member", "member/snap", "member/snap/db", "member/wal"]
             .map(|it| self.data_dir.join(it));
-        if let Some(fixed) = parts.iter().find(|part| part.is_symlink() || is_mount_point(part)) {
+        if let Some(immovable) = parts.iter().find(|part| part.is_symlink() || is_mount_point(part))
+        {
             let why = "this path is a link or a mount point, so it cannot be moved with the `member` directory. To use a separate disk, put the whole data dir on that disk, or point etcd's --wal-dir at it";
-            return Err(refused(why).at(fixed));
+            return Err(refused(why).at(immovable));
         }
         self.require_mounted()
     }
@@ -171,14 +191,15 @@ impl Node {
     /// # Errors
     /// If `/etc/fstab` has a mount for the data dir or the WAL dir that is not mounted.
     pub fn require_mounted(&self) -> Result<(), Error> {
-        let table = edited::lossy_text(&fs::read("/etc/fstab").unwrap_or_default());
-        let lines = table
+        let fstab = edited::lossy_text(&fs::read("/etc/fstab").unwrap_or_default());
+        let lines = fstab
             .lines()
             .filter(|line| !line.trim_start().starts_with('#') && !line.contains("noauto"));
         let mut points = lines.filter_map(|line| line.split_whitespace().nth(1)).map(Path::new);
         let holds_data =
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
-        // Before Linux 5.8, only this table shows a bind mount within one disk.
+
+        // Before Linux 5.8, only the mount table shows a bind mount within one disk.
         let mounts = proc::mounts();
         let is_mounted = |point: &Path| {
             is_mount_point(point) || mounts.iter().any(|mount| mount.mount_point == point)
@@ -196,7 +217,9 @@ impl Node {
 }
 
 impl Certificates {
-    fn of(launcher: &Launcher) -> Self {
+    /// Collects the TLS files that etcd's flags name. etcd's own certificates also serve as
+    /// candidates for a client certificate.
+    fn from_launcher(launcher: &Launcher) -> Self {
         let pair = |certificate, key| launcher.file(certificate).zip(launcher.file(key));
         let own = [pair("--cert-file", "--key-file"), pair("--peer-cert-file", "--peer-key-file")];
         let needed =

@@ -34,17 +34,19 @@ use crate::{
     recovery::start_command::fits_quota,
 };
 
-/// What to write for a node.
+/// The options for writing the next data of a node.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Order {
-    /// The input and its parts. The node decides the members, the directories and the token; a bump counts as the least one.
+    /// The options of the restore. The node overrides the members, the directories and the token,
+    /// and treats the revision bump as a minimum.
     pub restore: restore::Options,
     /// The revision of the node's present data, or `None` if that is lost.
     pub revision: Option<i64>,
     /// The highest revision that the node is known to have had before.
     pub earlier_revision: i64,
-    /// Whether the user has chosen an earlier state, or a part of one. The next data is then compared with the present one.
+    /// Whether the user has chosen an earlier state, or a part of one. The next data is then
+    /// compared with the present one.
     pub goes_back: bool,
     /// The keys for [`Staged::versions`].
     pub compared_keys: BTreeSet<Vec<u8>>,
@@ -58,9 +60,11 @@ pub struct Staged {
     pub restored: Restored,
     /// The revision of the state before its bump.
     pub revision: i64,
-    /// The voters that any input lists. Their addresses must not be asked: a backup may come from anywhere.
+    /// The voters that any input lists. Their addresses must not be asked: a backup may come from
+    /// anywhere.
     pub voters: Vec<Voter>,
-    /// Where the node's CA and keys do not fit the data, as damage, or could not be checked, as warnings.
+    /// The findings about the node's CA and keys: damage if they do not match the data, and
+    /// warnings if they could not be checked.
     pub fit: Vec<Finding>,
     /// Its namespaces, Nodes and volumes.
     pub landmarks: Objects,
@@ -68,15 +72,16 @@ pub struct Staged {
     pub time: Option<Time>,
     /// The oldest release of etcd among the members that wrote it.
     pub release: Option<Server>,
-    /// With [`Order::goes_back`], unless the present data cannot be read.
+    /// The differences from the present data, if [`Order::goes_back`] is set and that data can be
+    /// read.
     pub going_back: Option<GoingBack>,
     /// The records of [`Order::compared_keys`].
     pub versions: Versions,
 }
 
-/// What [`Staged`] says about the state.
+/// The fields of [`Staged`] that describe the restored state.
 #[derive(Default)]
-struct Survey {
+struct StateSummary {
     fit: Vec<Finding>,
     landmarks: Objects,
     time: Option<Time>,
@@ -89,23 +94,25 @@ impl Node {
     /// Restores `path` as a cluster of this node alone.
     ///
     /// # Errors
-    /// As [`restore::restore`]. Also if the result does not fit the disk or the quota, or this node's etcd cannot use it.
+    /// As [`restore::restore`]. Also if the result does not fit the disk or the quota, or this
+    /// node's etcd cannot use it.
     pub fn restore(
         &self,
         path: &Path,
         order: &Order,
         progress: &dyn Progress,
     ) -> Result<Staged, Error> {
-        let (mut voters, mut bump, mut survey) = (Vec::new(), 0, Ok(Survey::default()));
-        // Standard input can be read only once. A packed input may need room for a copy beside the db.
-        let most_bytes = plain_bytes(path).or((path == Path::new("-")).then_some(0));
+        let (mut voters, mut bump, mut summary) = (Vec::new(), 0, Ok(StateSummary::default()));
+        // Standard input can be read only once. A packed input may need room for a copy beside the
+        // db.
+        let max_db_bytes = plain_db_size(path).or((path == Path::new("-")).then_some(0));
         let restored = self.stage(
             order,
-            most_bytes.unwrap_or(self.quota_bytes.saturating_mul(2)),
+            max_db_bytes.unwrap_or(self.quota_bytes.saturating_mul(2)),
             |options| {
                 restore::restore_with_adjusted_plan(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
-                    survey = self.survey(input, plan.contents.revision, order, progress);
+                    summary = self.summarise(input, plan.contents.revision, order, progress);
                     if order.goes_back {
                         plan.cluster.id = self.restored_id(order, progress);
                     } else {
@@ -114,10 +121,11 @@ impl Node {
                         let old = own.flatten().map(|it| it.cluster);
                         match self.recovered_id(input, old) {
                             Ok(id) => plan.cluster.id = id,
-                            Err(error) => survey = Err(error),
+                            Err(error) => summary = Err(error),
                         }
                     }
-                    // The verification describes a db that has no revision.
+
+                    // If the db has no revision, the verification reports that.
                     let newest = input.revisions().unwrap_or_default().current;
                     let highest = input
                         .position_in_wal_archive()
@@ -127,11 +135,12 @@ impl Node {
                 })
             },
         )?;
-        Ok(Staged::new(restored, bump, Voter::all(voters), survey?))
+        Ok(Staged::new(restored, bump, Voter::from_members(voters), summary?))
     }
 
-    /// Builds the best state of `paths`, and `with_own` of the node's own data too. Unlike [`recover::find`], it reads that while etcd
-    /// runs, so the caller must ask again once etcd has stopped. Returns `None` if that leaves no input.
+    /// Builds the best state of `paths`, and also of the node's own data if `with_own` is set.
+    /// Unlike [`recover::find`], it reads that data while etcd runs, so the caller must call it
+    /// again once etcd has stopped. Returns `None` if there is no input.
     ///
     /// # Errors
     /// As [`recover::find`].
@@ -143,37 +152,50 @@ impl Node {
         words: &dyn Words,
     ) -> Result<Option<Found>, Error> {
         let (mut inputs, mut options) = (Vec::new(), options.clone());
-        let mut given = std::mem::take(&mut options.wal_dirs).into_iter();
-        let mut has_wal_dirs = given.len() > 0 || (with_own && self.wal_dir.is_some());
+        let mut given_wal_dirs = std::mem::take(&mut options.wal_dirs).into_iter();
+        let mut has_wal_dirs = given_wal_dirs.len() > 0 || (with_own && self.wal_dir.is_some());
         if with_own {
             inputs.push(self.data_dir.clone());
             options.wal_dirs.push(self.log_dir());
         }
+
+        // `wal_dirs` has one entry for each input that may be a data dir, in the order of the
+        // inputs.
         for path in paths {
             let has_log = LikelihoodOfHavingWal::of(path, &options.reading)
                 == LikelihoodOfHavingWal::PossibleDataDir;
-            let usual = || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
-            let named = has_log.then(|| given.next()).flatten();
+            let default_wal_dir =
+                || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
+            let wal_dir = has_log.then(|| given_wal_dirs.next()).flatten();
             if !self.is_own(path) {
-                let named = named.or_else(|| self.wal_dir_of_old(path, &options.reading));
-                has_wal_dirs |= named.is_some();
+                let wal_dir = wal_dir.or_else(|| self.wal_dir_of_old(path, &options.reading));
+                has_wal_dirs |= wal_dir.is_some();
                 inputs.push(path.clone());
-                options.wal_dirs.extend(has_log.then(|| named.unwrap_or_else(usual)));
-            } else if let Some(dir) = named.filter(|_| with_own) {
+                options.wal_dirs.extend(has_log.then(|| wal_dir.unwrap_or_else(default_wal_dir)));
+            } else if let Some(dir) = wal_dir.filter(|_| with_own) {
                 // The caller knows better than the node's settings, as for a renamed log.
                 options.wal_dirs.splice(..1, [dir]);
             }
         }
-        options.wal_dirs.extend(given);
+
+        options.wal_dirs.extend(given_wal_dirs);
         options.wal_dirs.retain(|_| has_wal_dirs);
         options.quota_bytes = Some(self.quota_bytes);
         options.only_data_dirs = true;
         (!inputs.is_empty())
-            .then(|| recover::find_beside(&inputs, Some(&self.data_dir), &options, progress, words))
+            .then(|| {
+                recover::find_while_serving(
+                    &inputs,
+                    Some(&self.data_dir),
+                    &options,
+                    progress,
+                    words,
+                )
+            })
             .transpose()
     }
 
-    /// The separate WAL dir of `path`, if that is one of the node's old dirs.
+    /// Returns the separate WAL dir of `path`, if that is one of the node's old dirs.
     pub fn wal_dir_of_old(&self, path: &Path, reading: &member::Options) -> Option<PathBuf> {
         self.wal_dir.as_ref()?;
         let member = if path.join("snap").is_dir() { path.to_owned() } else { path.join("member") };
@@ -181,7 +203,7 @@ impl Node {
         if is_old { self.moved_wal_dir(&member, reading) } else { None }
     }
 
-    /// Whether `path` is the node's data dir, or lies in its `member`.
+    /// Whether `path` is the node's data dir, its `member` directory or its db.
     pub fn is_own(&self, path: &Path) -> bool {
         let (path, own) = (real_path(path), real_path(&self.data_dir));
         ["", "member", "member/snap/db"].iter().any(|part| own.join(part) == path)
@@ -200,7 +222,7 @@ impl Node {
         let (state, recovery) = found.state()?;
         let mut order = order.clone();
         // The ledger has accounted for the node's own log, even if its db is damaged.
-        let own = found.answer.members.iter().find(|one| self.is_own(one.path.as_ref()));
+        let own = found.answer.members.iter().find(|member| self.is_own(member.path.as_ref()));
         if own.is_some_and(|own| own.last_index.is_some() && own.counts) {
             order.revision = order.revision.max(Some(recovery.revision));
         }
@@ -209,34 +231,39 @@ impl Node {
             .max(recovery.bump_revision);
         (order.restore.plan.bump_revision, order.restore.plan.contents.compact) = (bump, true);
         order.restore.reading = found.reading.clone();
-        let id = if order.goes_back {
+
+        let cluster_id = if order.goes_back {
             self.restored_id(&order, progress)
         } else {
             self.recovered_id(state, found.cluster)?
         };
         let restored = self.stage(&order, recovery.db_bytes, |options| {
-            found.restore(options, Some(id), Vec::new(), progress)
+            found.restore(options, Some(cluster_id), Vec::new(), progress)
         })?;
-        let mut survey =
-            self.survey(state, order.restore.plan.contents.revision, &order, progress)?;
-        survey.versions.cluster = found.cluster;
-        Ok(Staged::new(restored, bump, Voter::all(found.voters.clone()), survey))
+        let mut summary =
+            self.summarise(state, order.restore.plan.contents.revision, &order, progress)?;
+        summary.versions.cluster = found.cluster;
+        Ok(Staged::new(restored, bump, Voter::from_members(found.voters.clone()), summary))
     }
 
+    /// Returns a new cluster id whose [`Mark`] names the last entry in `state`, and the `old`
+    /// cluster.
     fn recovered_id(&self, state: &Input, old: Option<ClusterId>) -> Result<ClusterId, Error> {
         let meta = MetaRecords::read(&Store::new(state.db()?))?.0;
         let index = meta.consistent_index.unwrap_or_default();
-        let last = state
+        let last_applied = state
             .raft_files()
             .and_then(|raft| raft.as_log().entries.iter().rfind(|it| it.entry.index == index));
         Ok(self.new_id(
-            Mark::Recovered { index, term: last.map(|it| it.entry.term).or(meta.term) },
+            Mark::Recovered { index, term: last_applied.map(|it| it.entry.term).or(meta.term) },
             old,
         ))
     }
 
+    /// Returns a new cluster id whose [`Mark`] names the last entry of the node's present data,
+    /// which the user has chosen to drop.
     fn restored_id(&self, order: &Order, progress: &dyn Progress) -> ClusterId {
-        let index = self.ask(&order.restore.reading, progress, |store, _| {
+        let index = self.query_store(&order.restore.reading, progress, |store, _| {
             Ok(MetaRecords::read(store)?.0.consistent_index)
         });
         let index = index
@@ -245,6 +272,8 @@ impl Node {
         self.new_id(Mark::Restored { index: index.max(1), time: now() }, None)
     }
 
+    /// Encodes `mark` as a cluster id, with the time as its salt. The id differs from that of the
+    /// node's present cluster.
     fn new_id(&self, mark: Mark, old: Option<ClusterId>) -> ClusterId {
         let salt = now().nanos().unwrap_or_default().unsigned_abs() / 1000;
         let is_taken = raft_identity(&self.log_dir())
@@ -252,20 +281,22 @@ impl Node {
         mark.id(old, salt + u64::from(is_taken))
     }
 
-    fn survey(
+    /// Describes the state of `input` at `revision`, and compares it with the node's keys and, if
+    /// the user goes back, with its present data.
+    fn summarise(
         &self,
         input: &Input,
         revision: Option<i64>,
         order: &Order,
         progress: &dyn Progress,
-    ) -> Result<Survey, Error> {
+    ) -> Result<StateSummary, Error> {
         let view = input.view(revision, progress)?;
         let saved = input
             .manifest()
             .filter(|it| it.facts.revision == view.revision())
             .map(|it| it.facts.created);
-        Ok(Survey {
-            fit: self.fit(input, &view, progress)?,
+        Ok(StateSummary {
+            fit: self.compare_keys(input, &view, progress)?,
             landmarks: self.landmarks(&view),
             time: self.last_heartbeat(input, &view).or(saved),
             release: MetaRecords::read(&Store::new(input.db()?))?
@@ -281,11 +312,12 @@ impl Node {
         })
     }
 
-    /// Lets `write` create the data, once that is known to fit. The db is not expected to have more than `most_bytes`.
+    /// Calls `write` with the options for a cluster of this node alone. If the disk may lack room
+    /// for a db of `max_db_bytes`, a dry run first measures the real size.
     fn stage(
         &self,
         order: &Order,
-        most_bytes: u64,
+        max_db_bytes: u64,
         mut write: impl FnMut(&restore::Options) -> Result<Restored, Error>,
     ) -> Result<Restored, Error> {
         let mut options = order.restore.clone();
@@ -304,20 +336,26 @@ impl Node {
             (plan.bump_revision.max(REVISION_BUMP_UNIT), true);
         (plan.contents.clear_alarms, plan.contents.server, plan.owner) =
             (true, self.release, self.owner);
-        if options.dry_run || self.require_space(Some(most_bytes)).is_err() {
+
+        if options.dry_run || self.require_space(Some(max_db_bytes)).is_err() {
             let measured = write(&restore::Options { dry_run: true, ..options.clone() });
-            let measured = self.usable(measured.map_err(|error| self.as_full_disk(error))?)?;
+            let measured =
+                self.require_usable(measured.map_err(|error| self.explain_full_disk(error))?)?;
             self.require_space(Some(measured.db_bytes))?;
             if options.dry_run {
                 return Ok(measured);
             }
         }
-        let restored = self.usable(write(&options).map_err(|error| self.as_full_disk(error))?)?;
+
+        let restored =
+            self.require_usable(write(&options).map_err(|error| self.explain_full_disk(error))?)?;
         self.require_space(None).map(|()| restored)
     }
 
-    /// A restore knows nothing of the kubelet's reserve, and may fail at a temporary file before it knows its own size.
-    fn as_full_disk(&self, error: Error) -> Error {
+    /// Replaces `error` with the node's own error about a full disk, if there is one. A restore
+    /// knows nothing of the kubelet's reserve, and may fail at a temporary file before it knows its
+    /// own size.
+    fn explain_full_disk(&self, error: Error) -> Error {
         let db_bytes = match error.cause() {
             Cause::Space(lack) | Cause::Restore(crate::recovery::restore::Error::Space(lack)) => {
                 lack.needed.saturating_sub(SEGMENT_BYTES)
@@ -328,13 +366,15 @@ impl Node {
         self.require_space(Some(db_bytes)).err().unwrap_or(error)
     }
 
-    fn usable(&self, mut restored: Restored) -> Result<Restored, Error> {
+    /// Fails if the node's release of etcd cannot start on the data, or if the db exceeds the
+    /// quota. Otherwise it drops the findings that an exchange resolves.
+    fn require_usable(&self, mut restored: Restored) -> Result<Restored, Error> {
         let mut findings = restored.findings.iter();
         if findings.any(|it| it.code == Code::RefusingServers && it.severity != Severity::Note) {
             let version = self.release.map_or("", |release| release.version());
-            let (line, _patch) = version.rsplit_once('.').unwrap_or_default();
+            let (minor_version, _patch) = version.rsplit_once('.').unwrap_or_default();
             return Err(refused(format!(
-                "etcd {line} on this node cannot start with this data, which was written by a different etcd release"
+                "etcd {minor_version} on this node cannot start with this data, which was written by a different etcd release"
             ))
             .hint(Hint::ForRelease));
         }
@@ -347,7 +387,7 @@ impl Node {
             ))
             .hint(Hint::FewerKeys));
         }
-        // The exchange sees to these.
+
         restored.findings.retain(|it| {
             !matches!(it.code, Code::MembersDropped | Code::OldWalDir | Code::FileOwner)
         });
@@ -356,8 +396,8 @@ impl Node {
 }
 
 impl Staged {
-    fn new(restored: Restored, bump: u64, voters: Vec<Voter>, survey: Survey) -> Self {
-        let Survey { fit, landmarks, time, release, going_back, versions } = survey;
+    fn new(restored: Restored, bump: u64, voters: Vec<Voter>, summary: StateSummary) -> Self {
+        let StateSummary { fit, landmarks, time, release, going_back, versions } = summary;
         Self {
             revision: restored.revision.saturating_sub_unsigned(bump),
             restored,
@@ -373,12 +413,19 @@ impl Staged {
 }
 
 impl Order {
-    /// The bump for a state at `newest`, whose inputs reach `highest`.
+    /// Returns the revision bump for a state at `newest`, whose inputs reach `highest`. The new
+    /// revision must exceed every revision that the node may have served.
     fn bump(&self, newest: i64, highest: i64, now: Time) -> u64 {
         /// 2026-01-01.
         const EPOCH: i64 = 1_767_225_600;
-        // A node that lost its data, or founded a cluster since, does not show its last bump. One step an hour outruns any.
-        let by_clock = ((now.seconds() - EPOCH) / 3600).max(1000) * REVISION_BUMP_UNIT as i64;
+        const HOUR_SECONDS: i64 = 3600;
+        const MIN_UNITS: i64 = 1000;
+
+        // A node that lost its data, or founded a cluster since, does not show its last bump. Its
+        // revision is then estimated as one unit for each hour since the epoch, which outruns any
+        // earlier bump.
+        let by_clock =
+            ((now.seconds() - EPOCH) / HOUR_SECONDS).max(MIN_UNITS) * REVISION_BUMP_UNIT as i64;
         let own = self.revision.filter(|own| *own >= newest).unwrap_or(by_clock);
         let chosen = self.restore.plan.contents.revision.filter(|it| *it > 0).unwrap_or(newest);
         let gap = own.max(highest).max(self.earlier_revision).abs_diff(chosen);
@@ -391,7 +438,7 @@ fn now() -> Time {
 }
 
 /// The size of `path`, if it is a db that is not packed.
-pub(super) fn plain_bytes(path: &Path) -> Option<u64> {
+pub(super) fn plain_db_size(path: &Path) -> Option<u64> {
     let bytes = path.metadata().ok().filter(fs::Metadata::is_file)?.len();
     let mut head = Vec::new();
     os::open_input(path).ok()?.take(FORMAT_DETECTION_BYTES).read_to_end(&mut head).ok()?;

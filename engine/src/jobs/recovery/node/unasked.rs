@@ -1,8 +1,12 @@
 //! Tells the keys that Kubernetes writes by itself from those that somebody has asked for.
+//!
+//! A *routine* key is a heartbeat or an event. An *unasked* key is a routine key, or one of the
+//! objects that Kubernetes creates in any empty store.
 
 use crate::kubernetes::kube::ObjectKey;
 
-/// Whether `key` is a heartbeat or an event, whose loss nobody notices. The record of a raised revision has no key.
+/// Whether `key` is a heartbeat or an event, whose loss nobody notices. The record of a raised
+/// revision has no key.
 pub(super) fn is_routine(prefix: &str, key: &[u8]) -> bool {
     matches!(key, b"" | b"compact_rev_key")
         || ObjectKey::parse(prefix, key).is_some_and(|it| {
@@ -12,10 +16,11 @@ pub(super) fn is_routine(prefix: &str, key: &[u8]) -> bool {
 
 /// Whether the control plane and the kubelets write `key` into an empty store.
 pub(super) fn is_unasked(prefix: &str, key: &[u8]) -> bool {
-    is_routine(prefix, key) || ObjectKey::parse(prefix, key).is_some_and(is_default)
+    is_routine(prefix, key) || ObjectKey::parse(prefix, key).is_some_and(is_default_object)
 }
 
-fn is_default(ObjectKey { resource, namespace, name, .. }: ObjectKey<'_>) -> bool {
+/// Whether Kubernetes creates this object in every new cluster, judging by its key alone.
+fn is_default_object(ObjectKey { resource, namespace, name, .. }: ObjectKey<'_>) -> bool {
     match resource {
         "apiservices"
         | "certificatesigningrequests"

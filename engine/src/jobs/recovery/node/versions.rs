@@ -1,4 +1,5 @@
-//! The versions of some keys in the next data of a node. They show whether it has the last writes of an old data dir.
+//! Reads the versions of some keys in the next data of a node. They show whether it has the last
+//! writes of an old data dir.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -25,7 +26,7 @@ pub struct Versions {
     pub oldest_revision: i64,
     /// The raft index of the last entry that it contains.
     pub applied: u64,
-    /// In the order of their revisions.
+    /// The versions of each key, in the order of their revisions.
     by_key: HashMap<Vec<u8>, Vec<Version>>,
 }
 
@@ -55,6 +56,7 @@ impl Versions {
         if keys.is_empty() {
             return Ok(versions);
         }
+
         for leaf in bucket.leaves() {
             progress.go_on()?;
             for item in leaf?.items() {
@@ -74,7 +76,8 @@ impl Versions {
         Ok(versions)
     }
 
-    /// The `mod_revision` of `key` at `revision`, and the [`Write::sum`] of its value. Returns `None` if it did not exist.
+    /// Returns the `mod_revision` of `key` at `revision`, and the [`Write::sum`] of its value.
+    /// Returns `None` if it did not exist.
     pub fn at(&self, key: &[u8], revision: i64) -> Option<(i64, u64)> {
         let last = self.by_key.get(key)?.iter().rfind(|version| version.revision <= revision)?;
         Some((last.revision, last.value?))

@@ -12,9 +12,9 @@ use crate::{
 
 /// How a node starts etcd.
 pub(crate) enum Launcher {
-    /// With the release in its image, or why that is unknown.
+    /// A static pod, with the release that its image names or the reason why that is unknown.
     Pod(Box<Manifest>, Result<Server, String>),
-    /// With the name of its unit, if that is known.
+    /// A systemd service, with the kind of file that was read and the name of its unit, if known.
     Service(Box<Service>, Kind, Option<String>),
 }
 
@@ -24,6 +24,7 @@ impl Launcher {
         Self::read_at(path, &Site::of_node())
     }
 
+    /// Reads the file at `path` as the settings of a service, or else as the manifest of a pod.
     pub(super) fn read_at(path: &Path, site: &Site<'_>) -> Result<Self, Error> {
         let text = read_config_file(path)?;
         if let Some(kind) = Kind::of(&text) {
@@ -34,6 +35,7 @@ impl Launcher {
         Self::of_pod(path, text)
     }
 
+    /// Parses `text`, the manifest of a static pod at `path`.
     pub(crate) fn of_pod(path: &Path, text: String) -> Result<Self, Error> {
         let release = release_in(&text);
         let pod = Manifest::parse(text).map_err(|error| match error {
@@ -43,6 +45,7 @@ impl Launcher {
         Ok(Self::Pod(Box::new(pod.map_err(|why| refused(why).at(path))?), release))
     }
 
+    /// Returns the value of etcd's `flag`, or `None` if it is not set.
     pub(crate) fn setting(&self, flag: &'static str) -> Result<Option<String>, manifest::Error> {
         match self {
             Self::Pod(manifest, _) => Ok(manifest.setting(flag)?.map(str::to_owned)),

@@ -1,7 +1,9 @@
-//! Restores data dirs for nodes that run etcd as a static pod, such as those of kubeadm, or as a systemd service.
+//! Restores data dirs for nodes that run etcd as a static pod, such as those of kubeadm, or as a
+//! systemd service.
 //!
-//! The manifest of a service is its unit, its env file or the configuration file of etcd. Tools write such files again,
-//! and other files override them, so the steps leave them alone and move the new data to the old path.
+//! The manifest of a service is its unit, its env file or the configuration file of etcd. Tools
+//! write such files again, and other files override them, so the steps leave them alone and move
+//! the new data to the old path.
 
 pub(crate) mod launcher;
 mod plan;
@@ -20,8 +22,10 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
-use read::Read;
-use steps::{Made, afterwards, back, restart_clients, steps};
+use read::MemberManifest;
+use steps::{
+    OutputRoots, restart_clients_step, rollback_steps, steps_after_start, steps_until_start,
+};
 
 pub use plan::{VerifiedPlan, plan};
 pub use steps::Step;
@@ -50,7 +54,7 @@ use crate::{
 };
 
 /// The directory from which kubeadm's kubelet reads its static pods.
-pub(super) const ACTIVE: &str = "/etc/kubernetes/manifests";
+pub(super) const KUBEADM_MANIFESTS: &str = "/etc/kubernetes/manifests";
 const NO_WAL_DIR: &str =
     "there is no --wal-dir in the manifest, so etcd would not find a WAL outside the data dir";
 
@@ -64,8 +68,8 @@ pub struct Options {
     pub manifests: Vec<PathBuf>,
     /// Settings that override the manifests.
     pub given: Given,
-    /// Directory for the data dirs of all nodes, each as `ROOT/NAME`. `None` for a single node, whose data dir is
-    /// created on that node.
+    /// Directory for the data dirs of all nodes, each as `ROOT/NAME`. `None` for a single node,
+    /// whose data dir is created on that node.
     pub root: Option<PathBuf>,
     /// Directory for the WAL dirs of all nodes, if they are separate.
     pub wal_root: Option<PathBuf>,
@@ -109,11 +113,12 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Takes over the token and the bump, which may depend on the data.
+    /// Takes over the token, which may depend on the data. If the revision was raised, the step
+    /// that restarts the clients is dropped.
     fn update_from(&mut self, restored: &Restored) {
         self.initial_cluster_token.clone_from(&restored.token);
         if restored.bump_revision > 0 {
-            let needless = restart_clients(&self.nodes);
+            let needless = restart_clients_step(&self.nodes);
             self.next.retain(|step| *step != needless);
         }
     }
@@ -157,14 +162,16 @@ pub struct Node {
     /// The quota that the manifest sets.
     #[serde(skip)]
     pub quota_bytes: Option<u64>,
-    /// The user that a unit names, as `USER:GROUP` or `USER:`. The caller must look it up, and make it the owner.
+    /// The user that a unit names, as `USER:GROUP` or `USER:`. The caller must look it up, and make
+    /// it the owner.
     #[serde(skip)]
     pub user: Option<String>,
-    /// For a service: the place on the node that the new manifest takes.
+    /// The path on the node at which the new manifest of a service is installed.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_path")]
     pub installed: Option<PathBuf>,
-    /// What the settings have that could not be followed.
+    /// Warnings about the settings, such as parts that could not be interpreted.
     pub warnings: Vec<String>,
+    /// The addresses of this member and of the others that the manifest lists.
     #[serde(skip)]
     pub(crate) settings: Settings,
     /// The flags with which the `node` commands find this etcd, as words for a shell.
@@ -188,7 +195,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// The paths of the new manifest, and of the copies of the files that it names.
+    /// Returns the paths of the new manifest, and of the copies of the files that it names.
     pub fn new_files(&self) -> impl Iterator<Item = PathBuf> {
         self.files().map(|(path, _)| path)
     }
@@ -215,7 +222,7 @@ impl Node {
     }
 }
 
-/// Where and when the restore runs.
+/// The circumstances of a restore: whether it runs on the node itself, what it reads, and when.
 struct Site<'s> {
     /// Whether this machine is the node. Otherwise the manifests are copies.
     is_node: bool,
@@ -234,12 +241,13 @@ impl<'s> Site<'s> {
             is_node: options.manifests.len() == 1 && options.root.is_none(),
             has_one_file_name: options.manifests.iter().all(|path| path.file_name() == first),
             sources,
-            stamp: stamp(),
+            stamp: timestamp(),
         }
     }
 
+    /// Returns the site for reading this machine's own settings, outside a restore.
     fn of_node() -> Self {
-        Self { is_node: true, has_one_file_name: true, sources: &[], stamp: stamp() }
+        Self { is_node: true, has_one_file_name: true, sources: &[], stamp: timestamp() }
     }
 
     /// The root of the node's files, if they are here.
@@ -247,16 +255,17 @@ impl<'s> Site<'s> {
         self.is_node.then_some(Path::new("/"))
     }
 
-    /// Where the successor of `old` waits: on the same file system, unless that would be inside an input.
-    fn staged(&self, old: &Path) -> PathBuf {
+    /// Returns where the replacement of the directory `old` is written. That is beside `old`, or
+    /// inside it if it has a disk of its own and is not part of an input.
+    fn staging_path(&self, old: &Path) -> PathBuf {
         let inside = old.join("restored");
-        let is_free = !self.is_node || apart(self.sources, &inside).is_ok();
+        let is_outside_inputs = !self.is_node || apart(self.sources, &inside).is_ok();
         let has_own_disk = old.is_symlink() || is_mount_point(old);
-        if has_own_disk && is_free { inside } else { with_suffix(old, "-restored") }
+        if has_own_disk && is_outside_inputs { inside } else { with_suffix(old, "-restored") }
     }
 }
 
-/// Data dirs that were created, or would be in a dry run, and their nodes.
+/// The data dirs that were created, or would be in a dry run, and their nodes.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct RestoredNodes {
@@ -268,55 +277,69 @@ pub struct RestoredNodes {
     pub nodes: Nodes,
 }
 
-/// Derives the new cluster from the manifests, without reading or writing anything else. With a single manifest, its
-/// node is the only member, unless [`Given::initial_cluster`] is set.
+/// Derives the new cluster from the manifests, without reading or writing anything else. With a
+/// single manifest, its node is the only member, unless [`Given::initial_cluster`] is set.
 ///
 /// # Errors
 /// If a manifest cannot be read, does not describe a member, or contradicts another one.
 pub fn nodes(options: &Options) -> Result<Nodes, Error> {
-    let nodes = unchecked(options, &Site::new(options, &[]))?;
+    let nodes = derive_nodes(options, &Site::new(options, &[]))?;
     InitialCluster::parse(&nodes.initial_cluster)
         .and_then(|members| members.cluster(&nodes.initial_cluster_token))
         .map_err(crate::recovery::restore::Error::from)?;
     Ok(nodes)
 }
 
-/// The nodes, without a check that they form a cluster.
-fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
+/// Reads the manifests, and derives the nodes and the user's steps. It does not check that the
+/// nodes form a valid cluster.
+fn derive_nodes(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     let Options { given, manifests, .. } = options;
-    let read = manifests.iter().map(|path| Read::new(path, given, site));
-    let read = read.collect::<Result<Vec<_>, Error>>()?;
-    for (at, one) in read.iter().enumerate() {
-        if let Some(same) = read[..at].iter().find(|same| same.name == one.name) {
-            let message = format!("has the same --name as {}: {:?}", same.path.display(), one.name);
-            return Err(refused(message).at(&one.path));
+    let members = manifests.iter().map(|path| MemberManifest::new(path, given, site));
+    let members = members.collect::<Result<Vec<_>, Error>>()?;
+    for (index, member) in members.iter().enumerate() {
+        if let Some(same) = members[..index].iter().find(|same| same.name == member.name) {
+            let message =
+                format!("has the same --name as {}: {:?}", same.path.display(), member.name);
+            return Err(refused(message).at(&member.path));
         }
     }
-    let own =
-        |one: &Read| one.urls.iter().map(|url| format!("{}={url}", one.name)).collect::<Vec<_>>();
-    let derived = || read.iter().flat_map(own).collect::<Vec<_>>().join(",");
+
+    let cluster_entries = |member: &MemberManifest| {
+        member.urls.iter().map(|url| format!("{}={url}", member.name)).collect::<Vec<_>>()
+    };
+    let derived = || members.iter().flat_map(cluster_entries).collect::<Vec<_>>().join(",");
     let initial_cluster = given.initial_cluster.clone().unwrap_or_else(derived);
     let cluster =
         InitialCluster::parse(&initial_cluster).map_err(crate::recovery::restore::Error::from)?;
     let mut left_out: Vec<String> =
-        read.iter().flat_map(|one| &one.others).map(|one| one.name.clone()).collect();
+        members.iter().flat_map(|member| &member.others).map(|other| other.name.clone()).collect();
     left_out.retain(|name| cluster.peer_urls(name).is_none());
     left_out.stable_sort();
     left_out.dedup();
-    let nodes = read.into_iter().map(|one| one.node((given, site), &initial_cluster, &cluster));
+
+    let nodes = members
+        .into_iter()
+        .map(|member| member.into_node((given, site), &initial_cluster, &cluster));
     let mut nodes: Vec<Node> = nodes.collect::<Result<_, _>>()?;
     if let Some(root) = &options.root {
         let copy = |node: &Node| with_suffix(&root.join(&node.name), node.suffix());
         nodes.iter_mut().for_each(|node| node.new_manifest = copy(node));
     }
+
     let wal_root = wal_root(&nodes, options)?;
-    let made = options.root.as_deref().map(|root| Made { root, wal_root: wal_root.as_deref() });
+    let roots =
+        options.root.as_deref().map(|root| OutputRoots { root, wal_root: wal_root.as_deref() });
     let is_alone = cluster.names().count() == 1;
-    let mut next = steps(&nodes, made.as_ref(), is_alone, site);
-    next.extend(afterwards(&nodes, &left_out, is_alone, options.restore.plan.bump_revision > 0));
+    let mut next = steps_until_start(&nodes, roots.as_ref(), is_alone, site);
+    next.extend(steps_after_start(
+        &nodes,
+        &left_out,
+        is_alone,
+        options.restore.plan.bump_revision > 0,
+    ));
     Ok(Nodes {
         next,
-        back: back(&nodes, site),
+        back: rollback_steps(&nodes, site),
         nodes,
         initial_cluster_token: given.initial_cluster_token.clone().unwrap_or_default(),
         initial_cluster,
@@ -324,8 +347,9 @@ fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     })
 }
 
-/// Creates the data dir of a single node next to its old one, or the data dirs of all nodes in [`Options::root`]. Also
-/// writes a changed copy of each manifest, named after the data dir with the extension `.yaml`, `.service` or `.env`.
+/// Creates the data dir of a single node next to its old one, or the data dirs of all nodes in
+/// [`Options::root`]. Also writes a changed copy of each manifest, named after the data dir with
+/// the extension `.yaml`, `.service` or `.env`.
 ///
 /// # Errors
 /// If [`nodes`] or [`restore::restore`] fails, or a copy cannot be written.
@@ -344,13 +368,14 @@ fn with_own_wal_dir(path: &Path, options: &Options) -> Options {
     let mut options = options.clone();
     if path.is_dir() && !options.restore.reading.no_wal && options.restore.reading.wal_dir.is_none()
     {
-        options.restore.reading.wal_dir = log_of(path, &options.manifests);
+        options.restore.reading.wal_dir = wal_dir_from_manifests(path, &options.manifests);
     }
     options
 }
 
-/// The WAL dir that one of the `manifests` sets beside the data dir `path`, if it may have a log.
-pub(super) fn log_of(path: &Path, manifests: &[PathBuf]) -> Option<PathBuf> {
+/// Returns the separate WAL dir that one of the `manifests` sets for the data dir `path`, unless it
+/// is known to have no segments.
+pub(super) fn wal_dir_from_manifests(path: &Path, manifests: &[PathBuf]) -> Option<PathBuf> {
     let path = path.canonicalize().ok()?;
     let is_own = |node: &Node| {
         node.old_data_dir.canonicalize().is_ok_and(|dir| dir == path || dir.join("member") == path)
@@ -358,13 +383,14 @@ pub(super) fn log_of(path: &Path, manifests: &[PathBuf]) -> Option<PathBuf> {
     // A pipe can be read only once.
     manifests.iter().filter(|file| file.is_file()).find_map(|file| {
         let options = Options { manifests: vec![file.clone()], ..Options::default() };
-        let nodes = unchecked(&options, &Site::new(&options, &[])).ok()?.nodes;
+        let nodes = derive_nodes(&options, &Site::new(&options, &[])).ok()?.nodes;
         let wal_dir = nodes.into_iter().find(is_own)?.old_wal_dir?;
         may_have_log(&wal_dir).then_some(wal_dir)
     })
 }
 
-/// A directory that cannot be listed may have one. Opening the member then fails with the cause.
+/// Whether `wal_dir` may contain a segment. This holds for a directory that cannot be listed, so
+/// that opening the member fails with the cause.
 fn may_have_log(wal_dir: &Path) -> bool {
     let is_other = |file: std::fs::DirEntry| file.path().extension().is_none_or(|it| it != "wal");
     match wal_dir.read_dir() {
@@ -373,52 +399,56 @@ fn may_have_log(wal_dir: &Path) -> bool {
     }
 }
 
-/// Like [`restore`], with a function that restores the input at `sources`.
+/// Like [`restore()`], but calls `restore` to write the data dirs. `sources` are the paths that it
+/// reads.
 pub(crate) fn restore_with(
     sources: &[&Path],
     options: &Options,
     progress: &dyn Progress,
     restore: impl FnOnce(&restore::Options) -> Result<Restored, Error>,
 ) -> Result<RestoredNodes, Error> {
-    let mut nodes = unchecked(options, &Site::new(options, sources))?;
-    let mut restoring = restore_options(&nodes, options, target(&nodes.nodes, options)?);
+    let mut nodes = derive_nodes(options, &Site::new(options, sources))?;
+    let mut data_options = restore_options(&nodes, options, target(&nodes.nodes, options)?);
     let owner = nodes.nodes.first().and_then(|first| first.owner);
-    if restoring.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
-        restoring.plan.owner = owner;
+    if data_options.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
+        data_options.plan.owner = owner;
     }
-    if let (None, [one]) = (&options.root, nodes.nodes.as_slice()) {
-        restoring.replaced = one.replaced_member(&restoring.reading);
-        let mut read = sources.to_vec();
-        read.extend(one.copies.iter().map(|copy| copy.of.as_path()));
-        for (path, _) in one.files() {
-            apart(&read, &path)?;
+
+    if let (None, [node]) = (&options.root, nodes.nodes.as_slice()) {
+        data_options.replaced = node.replaced_member(&data_options.reading);
+        let mut inputs = sources.to_vec();
+        inputs.extend(node.copies.iter().map(|copy| copy.of.as_path()));
+        for (path, _) in node.files() {
+            apart(&inputs, &path)?;
             // If the parent directory does not exist, the restore creates it.
             if parent(&path).exists() {
-                file_target(&read, &path, OutputKind::Configuration, progress)?;
+                file_target(&inputs, &path, OutputKind::Configuration, progress)?;
             }
         }
     } else {
         nodes.nodes.iter().for_each(|node| report_remains(&node.new_manifest, progress));
     }
-    let mut restored = restore(&restoring)?;
+
+    let mut restored = restore(&data_options)?;
     nodes.update_from(&restored);
     let copies = nodes.nodes.iter().flat_map(Node::files);
     restored.planned.files.extend(copies.map(|(path, copy)| (path, copy.text.len() as u64)));
     if nodes.nodes.iter().all(|node| node.old_wal_dir.is_some()) {
-        // The steps move it.
+        // The user's steps move the old WAL dir away.
         restored.findings.retain(|finding| finding.code != Code::OldWalDir);
     }
-    if !restoring.dry_run {
+
+    if !data_options.dry_run {
         let context = "the data is restored, but a manifest may be missing (remove the new data dirs before you restore again)";
         nodes
             .nodes
             .iter()
             .flat_map(Node::files)
-            .try_for_each(|(path, copy)| write(&path, copy))
+            .try_for_each(|(path, copy)| write_copy(&path, copy))
             .map_err(|error| error.with_message_prefix(context))?;
-        if let (None, [one]) = (&options.root, nodes.nodes.as_slice()) {
-            copy_selinux_label(&one.old_data_dir, &one.data_dir)?;
-            if let (Some(old), Some(new)) = (&one.old_wal_dir, &one.wal_dir) {
+        if let (None, [node]) = (&options.root, nodes.nodes.as_slice()) {
+            copy_selinux_label(&node.old_data_dir, &node.data_dir)?;
+            if let (Some(old), Some(new)) = (&node.old_wal_dir, &node.wal_dir) {
                 copy_selinux_label(old, new)?;
             }
         }
@@ -428,81 +458,86 @@ pub(crate) fn restore_with(
 
 /// Returns the options that restore the cluster of `nodes` to `target`.
 fn restore_options(nodes: &Nodes, options: &Options, target: Target) -> restore::Options {
-    let mut restoring = options.restore.clone();
-    restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
-    restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
-    restoring.plan.target = target;
-    restoring.plan.contents.server = nodes.nodes.iter().filter_map(|node| node.release).min();
-    restoring
+    let mut data_options = options.restore.clone();
+    data_options.plan.initial_cluster.clone_from(&nodes.initial_cluster);
+    data_options.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
+    data_options.plan.target = target;
+    data_options.plan.contents.server = nodes.nodes.iter().filter_map(|node| node.release).min();
+    data_options
 }
 
 /// Returns where to create the data dirs.
 fn target(nodes: &[Node], options: &Options) -> Result<Target, Error> {
     let Some(root) = &options.root else {
-        let [one] = nodes else {
+        let [node] = nodes else {
             return Err(refused(
                 "restoring the data dirs of several nodes requires an output directory",
             ));
         };
         return Ok(Target::One {
-            name: one.name.clone(),
-            initial_advertise_peer_urls: one.initial_advertise_peer_urls.clone(),
-            data_dir: one.data_dir.clone(),
-            wal_dir: one.wal_dir.clone(),
+            name: node.name.clone(),
+            initial_advertise_peer_urls: node.initial_advertise_peer_urls.clone(),
+            data_dir: node.data_dir.clone(),
+            wal_dir: node.wal_dir.clone(),
         });
     };
     Ok(Target::All { root: root.clone(), wal_root: wal_root(nodes, options)? })
 }
 
-/// Returns the directory for the WAL dirs of all nodes; `None` if they are part of the data dirs, or for a single node.
+/// Returns the directory for the WAL dirs of all nodes; `None` if they are part of the data dirs,
+/// or for a single node.
 fn wal_root(nodes: &[Node], options: &Options) -> Result<Option<PathBuf>, Error> {
     let Some(root) = &options.root else { return Ok(None) };
     let separate = nodes.iter().filter(|node| node.wal_dir.is_some()).count();
     match (separate, &options.wal_root) {
         (0, None) => Ok(None),
         (0, Some(_)) => Err(refused(NO_WAL_DIR)),
-        (some, _) if some < nodes.len() => {
+        (count, _) if count < nodes.len() => {
             Err(refused("only some of the manifests set --wal-dir: restore each node separately"))
         }
         (_, given) => Ok(Some(given.clone().unwrap_or_else(|| with_suffix(root, "-wal")))),
     }
 }
 
-/// Writes a copy with the permissions of its original. The server reads its configuration itself, so the copy gets the owner
-/// too, if this user may give it.
-fn write(path: &Path, copy: &Copied) -> Result<(), Error> {
-    let old = copy.of.metadata().map_err(IoError::at("open", &copy.of))?;
+/// Writes a copy with the permissions of its original. The server reads its configuration itself,
+/// so the copy gets the owner too, if this user may give it.
+fn write_copy(path: &Path, copy: &Copied) -> Result<(), Error> {
+    let original = copy.of.metadata().map_err(IoError::at("open", &copy.of))?;
     let stage = Stage::file(path)?;
     let mut file = stage.handle();
-    let owner = Some(Owner { uid: old.uid(), gid: old.gid() }).filter(|_| os::own_ids().0 == 0);
+    let owner =
+        Some(Owner { uid: original.uid(), gid: original.gid() }).filter(|_| os::own_ids().0 == 0);
     let written = file
         .write_all(copy.text.as_bytes())
         .and_then(|()| owner.map_or(Ok(()), |owner| owner.take(file)));
     written
-        .and_then(|()| os::set_mode(file, old.mode() & 0o777))
+        .and_then(|()| os::set_mode(file, original.mode() & 0o777))
         .map_err(IoError::at("write", path))?;
     Ok(stage.commit()?)
 }
 
-/// The present time, for the name of a directory.
-pub(super) fn stamp() -> String {
+/// Formats the present time for the name of a directory.
+pub(super) fn timestamp() -> String {
     Time::from(SystemTime::now()).whole().to_string().replace(['-', ':'], "")
 }
 
-/// An unused path for data that is set aside. It is inside `data_dir`, which may be a disk of its own.
-pub(super) fn aside(data_dir: &Path, what: &str, stamp: &str) -> PathBuf {
-    let first = data_dir.join(format!("etcdsnap-{what}-{stamp}"));
+/// Returns an unused path for data that is set aside, with `label` and `stamp` in its name. It is
+/// inside `data_dir`, which may be a disk of its own.
+pub(super) fn aside_path(data_dir: &Path, label: &str, stamp: &str) -> PathBuf {
+    let first = data_dir.join(format!("etcdsnap-{label}-{stamp}"));
     let numbered = (2..u16::MAX).map(|number| with_suffix(&first, &format!("-{number}")));
     let unused = [first.clone()].into_iter().chain(numbered).find(|path| !path.exists());
     unused.unwrap_or(first)
 }
 
+/// Appends `suffix` to the last component of `path`.
 pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut path: OsString = path.into();
     path.push(suffix);
     path.into()
 }
 
+/// Creates the error for settings or options that cannot be used.
 pub(super) fn refused(message: impl Into<Cow<'static, str>>) -> Error {
     Error::new(Cause::Option(message.into()))
 }

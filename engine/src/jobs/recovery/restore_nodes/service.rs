@@ -16,8 +16,8 @@ use crate::{
     recovery::{diagnose::cluster::KubernetesDistribution, restore::dir_owner_if_run_as_root},
 };
 
-/// Reads the settings in `text`, the file at `path`, and in the files that it names. Also returns the name of the unit, if the
-/// files show it.
+/// Reads the settings in `text`, the file at `path`, and in the files that it names. Also returns
+/// the name of the unit, if the files show it.
 pub(super) fn read(
     kind: Kind,
     path: &Path,
@@ -34,8 +34,10 @@ pub(super) fn read(
         let name = unit_name(path, site);
         return Ok((read_unit("etcd", path, text, name.as_deref(), site)?, name));
     }
+
+    // An env file or a configuration file must agree with the unit that uses it.
     let mut service = parse("etcd", kind, path, text, None)?;
-    let Some((unit, whole)) = unit_of(path, site) else {
+    let Some((unit, unit_service)) = unit_reading_file(path, site) else {
         let doubt =
             "the unit or script that starts etcd was not read; its settings may override this file";
         service.doubts.push(doubt.to_owned());
@@ -44,7 +46,7 @@ pub(super) fn read(
     let differs = |flag: &&str| {
         let own = service.setting(flag);
         // Without a data dir, the caller must name one.
-        own != whole.setting(flag) && (own.is_some() || *flag != "--data-dir")
+        own != unit_service.setting(flag) && (own.is_some() || *flag != "--data-dir")
     };
     if let Some(flag) = ["--data-dir", "--wal-dir"].into_iter().find(differs) {
         return Err(refused(format!(
@@ -55,41 +57,44 @@ pub(super) fn read(
     Ok((service, unit_name(&unit, site)))
 }
 
-/// The name of the unit in the file at `path`. Copies may be named after their nodes instead.
+/// Returns the name of the unit in the file at `path`, if the file name can be trusted. A copy may
+/// be named after its node instead.
 fn unit_name(path: &Path, site: &Site<'_>) -> Option<String> {
-    let file = systemd::target(path);
+    let file = systemd::link_target(path);
     let name = file.file_name()?.to_str()?.strip_suffix(".service")?;
-    let is_kept = name.contains("etcd") && site.has_one_file_name;
+    let has_original_name = name.contains("etcd") && site.has_one_file_name;
     let is_plain = !name.starts_with('-') && !name.ends_with('@');
-    (is_plain && (is_kept || systemd::root_of(path).is_some())).then(|| name.to_owned())
+    (is_plain && (has_original_name || systemd::root_of(path).is_some())).then(|| name.to_owned())
 }
 
-/// The only installed unit that starts etcd with the file at `path`, and its settings.
-fn unit_of(path: &Path, site: &Site<'_>) -> Option<(PathBuf, Service)> {
-    let in_tree = path.ancestors().find(|above| above.ends_with("etc")).and_then(Path::parent);
-    let units = systemd::units(in_tree.or(site.root())?).into_values();
+/// Finds the installed unit that starts etcd with the file at `path`, and returns it with its
+/// settings. Returns `None` unless there is exactly one.
+fn unit_reading_file(path: &Path, site: &Site<'_>) -> Option<(PathBuf, Service)> {
+    let tree_root = path.ancestors().find(|above| above.ends_with("etc")).and_then(Path::parent);
+    let units = systemd::units(tree_root.or(site.root())?).into_values();
     let mut found = units.filter_map(|unit| {
         let text = read_config_file(&unit).ok().filter(|text| text.contains("etcd"))?;
         let service =
             read_unit("etcd", &unit, text, unit_name(&unit, site).as_deref(), site).ok()?;
-        let reads_it = service.paths().any(|read| is_same(read, path));
+        let reads_it = service.paths().any(|read| is_same_file(read, path));
         reads_it.then_some((unit, service))
     });
     found.next().filter(|_| found.next().is_none())
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
+fn is_same_file(one: &Path, other: &Path) -> bool {
     one.canonicalize().ok() == other.canonicalize().ok()
 }
 
-/// The unit of this machine that has the name of `program`, and starts it.
+/// Reads the unit of this machine that is named after `program` and starts it.
 pub(crate) fn of_program(program: &str) -> Option<Service> {
     let path = systemd::units(Path::new("/"))
         .remove(Path::new(&format!("{program}.service")).as_os_str())?;
     read_unit(program, &path, read_config_file(&path).ok()?, Some(program), &Site::of_node()).ok()
 }
 
-/// Reads a unit of `program` with its drop-ins.
+/// Reads a unit of `program` with its drop-ins. Fails if systemd loads another file of that name
+/// instead.
 fn read_unit(
     program: &str,
     path: &Path,
@@ -97,25 +102,27 @@ fn read_unit(
     name: Option<&str>,
     site: &Site<'_>,
 ) -> Result<Service, Error> {
-    let installed = systemd::root_of(path);
-    let loaded = installed.and_then(|root| systemd::units(root).remove(path.file_name()?));
-    if let Some(loaded) = loaded.filter(|loaded| !is_same(loaded, path)) {
+    let installed_root = systemd::root_of(path);
+    let loaded = installed_root.and_then(|root| systemd::units(root).remove(path.file_name()?));
+    if let Some(loaded) = loaded.filter(|loaded| !is_same_file(loaded, path)) {
         return Err(refused(format!(
             "systemd loads {} instead: specify that unit file",
             loaded.display()
         )));
     }
-    let root = installed.or(site.root());
+
+    let root = installed_root.or(site.root());
     let mut len_bytes = text.len();
     for drop_in in systemd::drop_ins(path, name, root)? {
-        let more = read_config_file(&drop_in)?;
-        len_bytes += more.len();
+        let drop_in_text = read_config_file(&drop_in)?;
+        len_bytes += drop_in_text.len();
         Service::limit("the unit and its drop-ins", len_bytes)
             .map_err(|error| refused(error.to_string()))?;
-        if Kind::of(&more) == Some(Kind::Unit) {
-            text += &format!("\n\n# From {drop_in:?}\n{more}");
+        if Kind::of(&drop_in_text) == Some(Kind::Unit) {
+            text += &format!("\n\n# From {drop_in:?}\n{drop_in_text}");
         }
     }
+
     let mut service = parse(program, Kind::Unit, path, text, name)?;
     if root.is_none() || name.is_none() {
         service.doubts.push(format!(
@@ -126,6 +133,7 @@ fn read_unit(
     Ok(service)
 }
 
+/// Parses the settings of `program` in `text`, and reads the files that they name.
 fn parse(
     program: &str,
     kind: Kind,
@@ -134,10 +142,11 @@ fn parse(
     unit: Option<&str>,
 ) -> Result<Service, Error> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    // The parser keeps only the message of a failed read.
+    // The parser keeps only the message of a failed read, so its cause is saved here.
     let fault = Cell::new(None);
     let read = |path: &Path| {
-        read_named(path).inspect_err(|error| fault.set(SystemFault::of(error).or(fault.get())))
+        read_matching_files(path)
+            .inspect_err(|error| fault.set(SystemFault::of(error).or(fault.get())))
     };
     let machine =
         Machine { host: host.trim(), program, unit, root: systemd::root_of(path), read: &read };
@@ -149,8 +158,9 @@ fn parse(
     })
 }
 
-/// Reads the file at `path`, or else all files that match it as a pattern, in the order of their names.
-fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
+/// Reads the file at `path`, or else all files that match it as a pattern, in the order of their
+/// names. Returns the first path and the joined texts.
+fn read_matching_files(path: &Path) -> io::Result<(PathBuf, String)> {
     let paths = if path.try_exists()? {
         vec![path.to_owned()]
     } else {
@@ -160,6 +170,7 @@ fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
             glob::glob_with(&path.to_string_lossy(), options).map_err(io::Error::other)?;
         matches.collect::<Result<_, _>>().map_err(io::Error::other)?
     };
+
     let mut files = paths.iter().filter(|path| !path.is_dir()).peekable();
     let first = files.peek().copied().cloned().ok_or(io::ErrorKind::NotFound)?;
     let (mut texts, mut len_bytes) = (Vec::new(), 0);
@@ -177,36 +188,40 @@ fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
     Ok((first, texts.join("\n\n")))
 }
 
-/// Gives `node` its new directories, and the copies of its files. `members` are those of a cluster of several.
+/// Gives `node` its new directories, and copies of its files that use them. `members` is the new
+/// `--initial-cluster`, if the cluster has several members.
 pub(super) fn move_service(
     node: &mut Node,
     (service, kind, unit): (&Service, Kind, Option<&str>),
     (given, site): (&Given, &Site<'_>),
     members: Option<&str>,
 ) -> Result<(), Error> {
-    let of = |error: manifest::Error| refused(error.to_string());
+    let to_error = |error: manifest::Error| refused(error.to_string());
     let absolute = |path: &PathBuf| -> Result<PathBuf, Error> {
         Ok(std::path::absolute(path).map_err(IoError::at("find", path))?.components().collect())
     };
+
     let given_data = given.data_dir.as_ref().map(absolute).transpose()?;
-    let Some(old) = service.directory("--data-dir").map_err(of)?.or_else(|| given_data.clone())
+    let Some(old) =
+        service.directory("--data-dir").map_err(to_error)?.or_else(|| given_data.clone())
     else {
         return Err(refused(
             "--data-dir is not set in this file: specify the systemd unit that sets the flag, or specify a path for the new data dir",
         ));
     };
-    let new = given_data.unwrap_or_else(|| site.staged(&old));
-    let old_wal = service.directory("--wal-dir").map_err(of)?;
+    let new = given_data.unwrap_or_else(|| site.staging_path(&old));
+    let old_wal = service.directory("--wal-dir").map_err(to_error)?;
     node.old_wal_dir.clone_from(&old_wal);
-    node.needs_copy = service.directory("--data-dir").map_err(of)?.is_none();
+    node.needs_copy = service.directory("--data-dir").map_err(to_error)?.is_none();
     node.warnings.clone_from(&service.doubts);
     node.wal_dir = match (old_wal, given.wal_dir.as_ref().map(absolute).transpose()?) {
         (None, Some(_)) => return Err(refused(NO_WAL_DIR)),
-        (Some(wal), None) => {
-            Some(wal.strip_prefix(&old).map_or_else(|_| site.staged(&wal), |rest| new.join(rest)))
-        }
+        (Some(wal), None) => Some(
+            wal.strip_prefix(&old).map_or_else(|_| site.staging_path(&wal), |rest| new.join(rest)),
+        ),
         (_, given) => given,
     };
+
     let mut flags = vec![("--data-dir", new.display().to_string())];
     flags.extend(node.wal_dir.iter().map(|wal| ("--wal-dir", wal.display().to_string())));
     if let Some(members) = members {
@@ -215,7 +230,8 @@ pub(super) fn move_service(
             ("--initial-cluster-state", "existing".to_owned()),
         ]);
     }
-    (node.copies, node.changes) = service.changed(&flags, &new).map_err(of)?;
+    (node.copies, node.changes) = service.changed(&flags, &new).map_err(to_error)?;
+
     node.installed = Some(match (kind, unit) {
         // This place overrides the unit of a package.
         (Kind::Unit, Some(name)) => format!("/etc/systemd/system/{name}.service").into(),

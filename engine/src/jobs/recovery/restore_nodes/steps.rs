@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::{Node, Site, aside};
+use super::{Node, Site, aside_path};
 use crate::base::{shell, staging::parent};
 
 /// A step for the user.
@@ -22,33 +22,35 @@ pub struct Step {
 }
 
 /// Directories that contain the restored data dirs, each under the name of its node.
-pub(super) struct Made<'p> {
+pub(super) struct OutputRoots<'p> {
     pub(super) root: &'p Path,
     /// The same for separate WAL dirs.
     pub(super) wal_root: Option<&'p Path>,
 }
 
-/// Returns the steps up to the start of etcd. `made` is `None` if the data dirs are created on their nodes.
-pub(super) fn steps(
+/// Returns the steps up to the start of etcd. `roots` is `None` if the data dirs are created on
+/// their nodes.
+pub(super) fn steps_until_start(
     nodes: &[Node],
-    made: Option<&Made<'_>>,
+    roots: Option<&OutputRoots<'_>>,
     is_alone: bool,
     site: &Site<'_>,
 ) -> Vec<Step> {
-    let waits_for_others = made.is_none() && !is_alone;
+    let waits_for_others = roots.is_none() && !is_alone;
     // A copy can fail, so etcd keeps running until every node has its new data.
-    let mut steps = Vec::from_iter(made.map(|made| Step {
+    let mut steps = Vec::from_iter(roots.map(|roots| Step {
         why: "Copy the new data dirs to their nodes.".to_owned(),
-        commands: nodes.iter().flat_map(|node| copied(node, made)).collect(),
+        commands: nodes.iter().flat_map(|node| copy_commands(node, roots)).collect(),
         on: Vec::new(),
     }));
+
     let when =
         if waits_for_others { ", but only after every node has its new data dir" } else { "" };
-    steps.extend(each(nodes, |node| stop(node, when)));
-    steps.extend(each(nodes, settings));
-    steps.extend(each(nodes, |node| {
-        let Some(old) = old_data(node, site) else {
-            return Some(("start etcd, check its health, and start its clients.".to_owned(), vec![start(node, &[])]));
+    steps.extend(steps_per_node(nodes, |node| stop_step(node, when)));
+    steps.extend(steps_per_node(nodes, settings_step));
+    steps.extend(steps_per_node(nodes, |node| {
+        let Some(old) = old_data_path(node, site) else {
+            return Some(("start etcd, check its health, and start its clients.".to_owned(), vec![start_command(node, &[])]));
         };
         let mut flags = vec![("--from", node.data_dir.as_path())];
         flags.extend(node.wal_dir.as_deref().map(|wal_dir| ("--from-wal", wal_dir)));
@@ -57,17 +59,18 @@ pub(super) fn steps(
             "move the old data away, start etcd with the new data in {}, check etcd, and start its clients. Repeat this step if interrupted.",
             node.old_data_dir.display()
         );
-        Some((why, vec![start(node, &flags)]))
+        Some((why, vec![start_command(node, &flags)]))
     }));
     steps
 }
 
-/// Returns the steps after the start. Those for other nodes name their command in the text: `on` can only name the new members.
-pub(super) fn afterwards(
+/// Returns the steps after the start. A step for other nodes has its command in the text, because
+/// [`Step::on`] can only name the new members.
+pub(super) fn steps_after_start(
     nodes: &[Node],
     left_out: &[String],
     is_alone: bool,
-    is_raised: bool,
+    is_bumped: bool,
 ) -> Vec<Step> {
     let others = match left_out {
         // The manifest of a cluster's first node does not list members that joined later.
@@ -80,49 +83,54 @@ pub(super) fn afterwards(
         }
     };
     let others = others.map(|why| Step { why, ..Step::default() });
-    (!is_raised).then(|| restart_clients(nodes)).into_iter().chain(others).collect()
+    (!is_bumped).then(|| restart_clients_step(nodes)).into_iter().chain(others).collect()
 }
 
 /// Returns the steps that bring the old data back. They keep the new data too.
-pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
-    let starts = each(nodes, |node| {
+pub(super) fn rollback_steps(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
+    let starts = steps_per_node(nodes, |node| {
         let (old, undone) =
-            (old_data(node, site)?, aside(&node.old_data_dir, "undone", &site.stamp));
+            (old_data_path(node, site)?, aside_path(&node.old_data_dir, "undone", &site.stamp));
         let why = "move the new data away and start etcd with the old data.".to_owned();
-        Some((why, vec![start(node, &[("--from", &old), ("--aside", &undone)])]))
+        Some((why, vec![start_command(node, &[("--from", &old), ("--aside", &undone)])]))
     });
     if starts.is_empty() {
         return starts;
     }
-    [each(nodes, |node| stop(node, "")), starts, vec![restart_clients(nodes)]].concat()
+    [steps_per_node(nodes, |node| stop_step(node, "")), starts, vec![restart_clients_step(nodes)]]
+        .concat()
 }
 
-fn stop(node: &Node, when: &str) -> Option<(String, Vec<String>)> {
-    let first = match node.is_unit_unknown {
+/// Returns the text and the command that stop etcd on `node`. `when` is a condition to add to the
+/// text.
+fn stop_step(node: &Node, when: &str) -> Option<(String, Vec<String>)> {
+    let preamble = match node.is_unit_unknown {
         true => {
             "set UNIT to the name of the etcd unit, which could not be determined from the files. Then "
         }
         false => "",
     };
     let why = format!(
-        "{first}stop etcd and its clients{when}. Do so on every node of the cluster before you continue."
+        "{preamble}stop etcd and its clients{when}. Do so on every node of the cluster before you continue."
     );
     Some((why, vec![format!("etcdsnap node stop --yes {}", node.selector)]))
 }
 
-fn start(node: &Node, flags: &[(&str, &Path)]) -> String {
+/// Returns the `node start` command for `node`, with further `flags` that each take a path.
+fn start_command(node: &Node, flags: &[(&str, &Path)]) -> String {
     let flags = flags.iter().map(|(flag, path)| format!(" {flag} {}", shell::quote(path)));
     format!("etcdsnap node start --yes {}{}", node.selector, String::from_iter(flags))
 }
 
-/// Where the old data goes, unless the restore writes straight to its place.
-fn old_data(node: &Node, site: &Site<'_>) -> Option<PathBuf> {
+/// Returns where the old data is moved, or `None` if the restore writes straight to its place.
+fn old_data_path(node: &Node, site: &Site<'_>) -> Option<PathBuf> {
     let moves = node.data_dir != node.old_data_dir || node.wal_dir != node.old_wal_dir;
-    moves.then(|| aside(&node.old_data_dir, "old", &site.stamp))
+    moves.then(|| aside_path(&node.old_data_dir, "old", &site.stamp))
 }
 
-/// A client that has seen a higher revision waits for it, and misses every change until then.
-pub(super) fn restart_clients(nodes: &[Node]) -> Step {
+/// Returns the step that restarts etcd's clients after the revision has gone back. A client that
+/// has seen a higher revision waits for it, and misses every change until then.
+pub(super) fn restart_clients_step(nodes: &[Node]) -> Step {
     let on = nodes.iter().map(|node| node.name.clone()).collect();
     if nodes.iter().any(|node| node.installed.is_some()) {
         let why = "Restart every client that watches keys, because the revision goes backwards. In Kubernetes, this means all API servers, \
@@ -133,27 +141,32 @@ pub(super) fn restart_clients(nodes: &[Node]) -> Step {
     Step { why: why.to_owned(), commands: vec!["systemctl restart kubelet".to_owned()], on }
 }
 
-/// What must change in the settings of a node. With a data dir, etcd ignores the members that they list.
-fn settings(node: &Node) -> Option<(String, Vec<String>)> {
-    let (mut what, mut commands) = (Vec::new(), Vec::new());
+/// Returns the text and the commands that change the settings of `node`, if any must change. The
+/// members that they list need not, because etcd ignores them once it has a data dir.
+fn settings_step(node: &Node) -> Option<(String, Vec<String>)> {
+    let (mut tasks, mut commands) = (Vec::new(), Vec::new());
     if let Some(installed) = node.installed.as_ref().filter(|_| node.needs_copy) {
-        what.push("install the modified copy of the settings, because the current settings do not specify a data dir (the old file is kept as a numbered backup)".to_owned());
-        let copy = shell::quote(on_node(node, node.suffix()));
+        tasks.push("install the modified copy of the settings, because the current settings do not specify a data dir (the old file is kept as a numbered backup)".to_owned());
+        let copy = shell::quote(path_on_node(node, node.suffix()));
         commands.push(format!("cp -p --backup=numbered {copy} {}", shell::quote(installed)));
     }
     let changes: Vec<String> =
         node.overruled.iter().map(|it| format!("{} to {}", it.what, it.after)).collect();
     if !changes.is_empty() {
-        what.push(format!(
+        tasks.push(format!(
             "set {} in the settings and in any tool that generates them, together with the matching listen addresses and certificates",
             changes.join(" and ")
         ));
     }
-    (!what.is_empty()).then(|| (what.join(", and ") + ".", commands))
+    (!tasks.is_empty()).then(|| (tasks.join(", and ") + ".", commands))
 }
 
-/// Makes the step of each node from its words and commands. Nodes share equal steps.
-fn each(nodes: &[Node], step: impl Fn(&Node) -> Option<(String, Vec<String>)>) -> Vec<Step> {
+/// Builds a step for each node from the text and the commands that `step` returns. Nodes with equal
+/// steps share one.
+fn steps_per_node(
+    nodes: &[Node],
+    step: impl Fn(&Node) -> Option<(String, Vec<String>)>,
+) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for node in nodes {
         let Some((why, commands)) = step(node) else { continue };
@@ -169,19 +182,19 @@ fn each(nodes: &[Node], step: impl Fn(&Node) -> Option<(String, Vec<String>)>) -
 }
 
 /// Returns the path of a copy on its node, next to the data dir.
-fn on_node(node: &Node, suffix: &str) -> String {
+fn path_on_node(node: &Node, suffix: &str) -> String {
     format!("{}{suffix}", node.data_dir.display())
 }
 
 /// Returns the commands that copy a node's files to it.
-fn copied(node: &Node, made: &Made<'_>) -> Vec<String> {
+fn copy_commands(node: &Node, roots: &OutputRoots<'_>) -> Vec<String> {
     let host = if node.host.contains(':') { format!("[{}]", node.host) } else { node.host.clone() };
-    let there = |path: String| format!("{host}:{path}");
+    let remote_path = |path: String| format!("{host}:{path}");
     let mut commands = Vec::new();
     let wal = node.wal_dir.as_ref().zip(node.old_wal_dir.as_ref());
     for (new, old) in wal.into_iter().chain([(&node.data_dir, &node.old_data_dir)]) {
         if parent(new) != parent(old) {
-            // The shell on the node reads the words again.
+            // The path is quoted twice, because the shell on the node parses the command again.
             commands.push(shell::line([
                 "ssh",
                 &node.host,
@@ -191,20 +204,21 @@ fn copied(node: &Node, made: &Made<'_>) -> Vec<String> {
             ]));
         }
     }
+
     let mut copy = |from: String, to: String| {
-        let (from, to) = (shell::operand(&from), there(to));
+        let (from, to) = (shell::operand(&from), remote_path(to));
         commands.push(shell::line(["rsync".as_ref(), "-aS".as_ref(), &*from, to.as_ref()]));
     };
     let mut copy_directory = |root: &Path, to: &Path| {
         copy(format!("{}/", root.join(&node.name).display()), format!("{}/", to.display()));
     };
-    if let (Some(wal_root), Some(wal_dir)) = (made.wal_root, &node.wal_dir) {
+    if let (Some(wal_root), Some(wal_dir)) = (roots.wal_root, &node.wal_dir) {
         copy_directory(wal_root, wal_dir);
     }
-    copy_directory(made.root, &node.data_dir);
+    copy_directory(roots.root, &node.data_dir);
     if node.needs_copy {
         for (path, file) in node.files() {
-            copy(path.display().to_string(), on_node(node, &file.suffix));
+            copy(path.display().to_string(), path_on_node(node, &file.suffix));
         }
     }
     commands

@@ -11,8 +11,9 @@ use super::with_suffix;
 use crate::base::collections::CollectTree;
 use crate::base::staging::{IoError, parent};
 
-/// The directories of units. Of two files with one name, that in the earlier directory counts.
-const SEARCHED: [&str; 10] = [
+/// The directories in which systemd looks for units. Of two files with one name, the one in the
+/// earlier directory counts.
+const UNIT_DIRS: [&str; 10] = [
     "etc/systemd/system.control",
     "run/systemd/system.control",
     "run/systemd/transient",
@@ -25,22 +26,26 @@ const SEARCHED: [&str; 10] = [
     "lib/systemd/system",
 ];
 
-/// If `unit` is in a directory of units, the root of that tree. It is not `/` for a copy of a node's files.
+/// Returns the root of the file tree, if `unit` is in one of [`UNIT_DIRS`]. It is not `/` for a
+/// copy of a node's files.
 pub(super) fn root_of(unit: &Path) -> Option<&Path> {
-    let searched = SEARCHED.into_iter().find(|searched| parent(unit).ends_with(searched))?;
-    parent(unit).ancestors().nth(searched.split('/').count())
+    let unit_dir = UNIT_DIRS.into_iter().find(|unit_dir| parent(unit).ends_with(unit_dir))?;
+    parent(unit).ancestors().nth(unit_dir.split('/').count())
 }
 
-/// The file from which systemd loads each service, without aliases and masks.
+/// Maps the file name of each service below `root` to the file from which systemd loads it. Aliases
+/// and masks are left out.
 pub(crate) fn units(root: &Path) -> BTreeMap<OsString, PathBuf> {
-    let files = all(root).into_iter().rev().filter_map(|path| {
+    let files = service_files(root).into_iter().rev().filter_map(|path| {
         let name = path.file_name()?.to_owned();
-        (target(&path).file_name() == Some(&name)).then_some((name, path))
+        (link_target(&path).file_name() == Some(&name)).then_some((name, path))
     });
     files.collect_map()
 }
 
-/// The drop-ins of the service `name`, whose file or copy is `unit`, in the order in which they apply.
+/// Lists the drop-ins of the service `name`, whose file or copy is `unit`, in the order in which
+/// they apply. They include those for the prefixes of its name, for its aliases, and for all
+/// services.
 pub(super) fn drop_ins(
     unit: &Path,
     name: Option<&str>,
@@ -50,19 +55,25 @@ pub(super) fn drop_ins(
     directories.extend(root_of(unit).is_none().then(|| with_suffix(unit, ".d")));
     if let Some((name, root)) = name.zip(root) {
         let file = format!("{name}.service");
-        let mut own = vec![file.clone()];
-        own.extend(name.rmatch_indices('-').map(|(at, _)| format!("{}.service", &name[..=at])));
-        let aliases = all(root).into_iter().filter(|path| target(path).ends_with(&file));
+        let mut own_names = vec![file.clone()];
+        own_names.extend(
+            name.rmatch_indices('-').map(|(dash, _)| format!("{}.service", &name[..=dash])),
+        );
+        let aliases =
+            service_files(root).into_iter().filter(|path| link_target(path).ends_with(&file));
         let aliases = aliases.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()));
-        for names in [own, aliases.collect(), vec!["service".to_owned()]] {
-            for searched in SEARCHED {
-                directories.extend(names.iter().map(|it| root.join(format!("{searched}/{it}.d"))));
+        for names in [own_names, aliases.collect(), vec!["service".to_owned()]] {
+            for unit_dir in UNIT_DIRS {
+                directories.extend(names.iter().map(|it| root.join(format!("{unit_dir}/{it}.d"))));
             }
         }
     }
+
     let mut by_name = BTreeMap::new();
     for directory in directories {
-        for path in listed(&directory, "conf").map_err(IoError::at("list", &directory))? {
+        for path in
+            entries_with_extension(&directory, "conf").map_err(IoError::at("list", &directory))?
+        {
             by_name.entry(path.file_name().unwrap_or_default().to_owned()).or_insert(path);
         }
     }
@@ -72,21 +83,26 @@ pub(super) fn drop_ins(
 
 /// Whether a boot of this machine starts the unit in the file `name`.
 pub(crate) fn is_enabled(name: &std::ffi::OsStr) -> bool {
-    let wanting = SEARCHED.map(|searched| listed(&Path::new("/").join(searched), "wants"));
-    wanting.into_iter().flatten().flatten().any(|directory| directory.join(name).is_symlink())
+    let wants_dirs =
+        UNIT_DIRS.map(|unit_dir| entries_with_extension(&Path::new("/").join(unit_dir), "wants"));
+    wants_dirs.into_iter().flatten().flatten().any(|directory| directory.join(name).is_symlink())
 }
 
-/// What `path` links to, or itself.
-pub(crate) fn target(path: &Path) -> PathBuf {
+/// Returns the target of `path` if it is a link, and otherwise `path` itself.
+pub(crate) fn link_target(path: &Path) -> PathBuf {
     fs::read_link(path).unwrap_or_else(|_| path.to_owned())
 }
 
-fn all(root: &Path) -> Vec<PathBuf> {
-    let listed = SEARCHED.map(|searched| listed(&root.join(searched), "service"));
-    listed.into_iter().flatten().flatten().collect()
+/// Lists the service files below `root`, in the order of [`UNIT_DIRS`].
+fn service_files(root: &Path) -> Vec<PathBuf> {
+    let listings =
+        UNIT_DIRS.map(|unit_dir| entries_with_extension(&root.join(unit_dir), "service"));
+    listings.into_iter().flatten().flatten().collect()
 }
 
-fn listed(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+/// Lists the entries of `directory` that have `extension` and are not hidden. A missing directory
+/// has none.
+fn entries_with_extension(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     if directory.is_dir() {
         for entry in fs::read_dir(directory)? {
