@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    doctor_launch::launch,
+    doctor_launch::read_launch_settings,
     several_inputs::{Examiner, UserStatedFacts},
 };
 use crate::{
@@ -25,55 +25,64 @@ pub use crate::recovery::diagnose::{
     },
 };
 
-/// How to read the inputs, and what no file shows.
+/// How to read the inputs, and the facts about the cluster that no file shows.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
     /// How the inputs are read.
     pub reading: member::Options,
-    /// The directory of the log for each data dir among the paths, or none if each log is in its data dir.
+    /// The directory of the log for each data dir among the paths, or none if each log is in its
+    /// data dir.
     pub wal_dirs: Vec<PathBuf>,
-    /// The bump of the restore that created the members' logs; 0 if it had none. It is only needed if their dbs are lost, and
-    /// the logs do not show it.
+    /// The bump of the restore that created the members' logs; 0 if it had none. It is only needed
+    /// if their dbs are lost, and the logs do not show it.
     pub restored_with_bump: Option<u64>,
     /// The quota of the servers; `None` for etcd's default.
     pub quota_bytes: Option<u64>,
-    /// Whether a recovery writes only data dirs. It then need not unpack a compressed snapshot that is the state.
+    /// Whether a recovery writes only data dirs. It then need not unpack a compressed snapshot that
+    /// is the state.
     pub only_data_dirs: bool,
-    /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each. Only a diagnosis uses it.
+    /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
+    /// Only a diagnosis uses it.
     pub release: Option<Server>,
-    /// Whether to take the newest state even if it has holes: [`Answer::salvage`] becomes the recovery.
+    /// Whether to take the newest state even if it has holes: [`Answer::salvage`] becomes the
+    /// recovery.
     pub salvage: bool,
-    /// The static pod or the unit of one node. The steps of a diagnosis then have its certificates and its way to start etcd. It has no
-    /// effect without the feature `kube`, or if it cannot be read.
+    /// The static pod or the unit of one node. The steps of a diagnosis then have its certificates
+    /// and its way to start etcd. It has no effect without the feature `kube`, or if it cannot be
+    /// read.
     pub manifest: Option<PathBuf>,
 }
 
 impl Options {
-    pub(super) fn known(&self) -> UserStatedFacts {
+    pub(super) fn user_facts(&self) -> UserStatedFacts {
         let Self { restored_with_bump, quota_bytes, salvage, .. } = *self;
         UserStatedFacts { restored_with_bump, quota_bytes, salvage }
     }
 
-    /// Unless it has WAL dirs, takes them from the `manifests` whose data dirs are among `paths`.
+    /// Takes the WAL dirs from the `manifests` whose data dirs are among `paths`, unless
+    /// [`Options::wal_dirs`] is set already.
     #[cfg(feature = "kube")]
     pub fn find_logs(&mut self, paths: &[PathBuf], manifests: &[PathBuf]) {
-        let log_of = |path: &PathBuf| super::restore_nodes::log_of(path, manifests);
-        if self.wal_dirs.is_empty() && paths.iter().any(|path| log_of(path).is_some()) {
+        let wal_dir_of =
+            |path: &PathBuf| super::restore_nodes::wal_dir_from_manifests(path, manifests);
+        if self.wal_dirs.is_empty() && paths.iter().any(|path| wal_dir_of(path).is_some()) {
             let dirs = paths.iter().filter(|path| {
                 paths.len() == 1
                     || LikelihoodOfHavingWal::of(path, &self.reading)
                         == LikelihoodOfHavingWal::PossibleDataDir
             });
-            let usual = |path: &PathBuf| {
+            let default_wal_dir = |path: &PathBuf| {
                 path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" })
             };
-            self.wal_dirs = dirs.map(|path| log_of(path).unwrap_or_else(|| usual(path))).collect();
+            self.wal_dirs = dirs
+                .map(|path| wal_dir_of(path).unwrap_or_else(|| default_wal_dir(path)))
+                .collect();
         }
     }
 }
 
-/// The release of etcd that the static pod in `manifest` runs, by the tag of its image.
+/// Returns the release of etcd that the static pod in `manifest` runs, by the tag of its image.
 ///
 /// # Errors
 /// If the file is no such pod, or the tag names no release from 3.4 to 3.7.
@@ -95,18 +104,20 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
 #[cfg(feature = "kube")]
 pub(super) fn release_in(pod: &str) -> Result<Server, String> {
     let image = crate::kubernetes::manifest::image(pod).map_err(|error| error.to_string())?;
-    let named = image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
-    named.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
+    let name_and_tag =
+        image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
+    name_and_tag.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
         format!("the image {image:?} is not tagged with an etcd release from 3.4 to 3.7")
     })
 }
 
-/// Diagnoses one member, or several members of one cluster together. If some of them cannot be read, diagnoses the
-/// others. `wal_dirs` is empty, or contains the directory of the log for each data dir in `paths`.
+/// Diagnoses one member, or several members of one cluster together. If some of them cannot be
+/// read, diagnoses the others. `wal_dirs` is empty, or contains the directory of the log for each
+/// data dir in `paths`.
 ///
 /// # Errors
-/// If the number of `wal_dirs` is wrong, if no path can be read, for example because a server keeps changing the files,
-/// or if a page turns out to be damaged after the check found it sound.
+/// If the number of `wal_dirs` is wrong, if no path can be read, for example because a server keeps
+/// changing the files, or if a page turns out to be damaged after the check found it sound.
 pub fn doctor(
     paths: &[PathBuf],
     wal_dirs: &[PathBuf],
@@ -133,32 +144,36 @@ pub fn doctor_with(
     require_enough_memory(|| diagnose_inputs(paths, options, progress, words))
 }
 
+/// Runs the diagnosis. If the current directory is inside one of the data dirs, the recommended
+/// steps begin with a `cd` out of it, so all paths are made absolute first.
 fn diagnose_inputs(
     paths: &[PathBuf],
     options: &Options,
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Answer, Error> {
-    let outside = paths.iter().find_map(|path| outside(path));
-    let placed = |paths: &[PathBuf]| -> Vec<PathBuf> {
-        let absolute = |path: &PathBuf| outside.as_ref().and_then(|_| path.canonicalize().ok());
+    let outside_dir = paths.iter().find_map(|path| parent_if_cwd_inside(path));
+    let resolve = |paths: &[PathBuf]| -> Vec<PathBuf> {
+        let absolute = |path: &PathBuf| outside_dir.as_ref().and_then(|_| path.canonicalize().ok());
         paths.iter().map(|path| absolute(path).unwrap_or_else(|| path.clone())).collect()
     };
-    let options = Options { wal_dirs: placed(&options.wal_dirs), ..options.clone() };
-    let paths = placed(paths);
+    let options = Options { wal_dirs: resolve(&options.wal_dirs), ..options.clone() };
+    let paths = resolve(paths);
     let readings = readings(&paths, &options)?;
-    let launch = placed(options.manifest.as_slice()).first().and_then(|file| launch(file));
+    let launch =
+        resolve(options.manifest.as_slice()).first().and_then(|file| read_launch_settings(file));
+
     let mut examiner = Examiner::new(&paths, &readings, progress, words)
         .for_release(options.release)
         .for_node(launch)
         .in_place();
-    let (_, outcome) = examiner.find_best_state(options.known())?;
+    let (_, outcome) = examiner.find_best_state(options.user_facts())?;
 
     let mut answer = outcome.answer;
-    if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
+    if let Some(outside_dir) = outside_dir.filter(|_| !answer.next.is_empty()) {
         let why = "change to a directory outside the data dir, because the next commands write to the current directory"
             .to_owned();
-        let command = shell::line(["cd".as_ref(), &*shell::operand(&outside)]);
+        let command = shell::line(["cd".as_ref(), &*shell::operand(&outside_dir)]);
         let leave = Step::new(why, command);
         answer.next_short.insert(0, leave.clone());
         answer.next_for_copy.insert(0, leave.clone());
@@ -168,8 +183,9 @@ fn diagnose_inputs(
     Ok(answer)
 }
 
-/// The directory that contains the data dir `path`, if the current directory is inside that data dir.
-fn outside(path: &Path) -> Option<PathBuf> {
+/// The directory that contains the data dir `path`, if the current directory is inside that data
+/// dir.
+fn parent_if_cwd_inside(path: &Path) -> Option<PathBuf> {
     let (path, current) = (path.canonicalize().ok()?, std::env::current_dir().ok()?);
     current.canonicalize().ok()?.starts_with(&path).then(|| path.parent().map(Path::to_path_buf))?
 }
@@ -185,15 +201,16 @@ pub(crate) fn readings(
         paths.len() == 1
             || LikelihoodOfHavingWal::of(path, reading) == LikelihoodOfHavingWal::PossibleDataDir
     };
-    let dirs = paths.iter().filter(|path| has_log(path)).count();
-    if !wal_dirs.is_empty() && wal_dirs.len() != dirs {
+    let data_dir_count = paths.iter().filter(|path| has_log(path)).count();
+    if !wal_dirs.is_empty() && wal_dirs.len() != data_dir_count {
         let message = format!(
             "{} given for {}: pass one for each data dir, in the same order",
             counted(wal_dirs.len() as u64, "WAL directory was", "WAL directories were"),
-            counted(dirs as u64, "data dir", "data dirs"),
+            counted(data_dir_count as u64, "data dir", "data dirs"),
         );
         return Err(Cause::Option(message.into()).into());
     }
+
     let mut wal_dirs = wal_dirs.iter();
     let reading = |path| {
         let own = if has_log(path) { wal_dirs.next().cloned() } else { None };

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use crate::recovery::diagnose::cluster::NodeLaunchSettings;
 
-/// What the steps need of the settings in `manifest`.
+/// Reads the settings in `manifest` that the recommended commands need. Returns `None` if it is not
+/// a regular file, or cannot be read.
 #[cfg(feature = "kube")]
-pub(super) fn launch(manifest: &Path) -> Option<NodeLaunchSettings> {
+pub(super) fn read_launch_settings(manifest: &Path) -> Option<NodeLaunchSettings> {
     use super::restore_nodes::launcher::Launcher;
     use crate::recovery::diagnose::cluster::CertificateAndKey;
 
@@ -15,7 +16,7 @@ pub(super) fn launch(manifest: &Path) -> Option<NodeLaunchSettings> {
     let (ca, peer_ca) =
         (launcher.file("--trusted-ca-file"), launcher.file("--peer-trusted-ca-file"));
     let server = launcher.file("--cert-file").zip(launcher.file("--key-file"));
-    // The certificate of a peer is valid for a client too, and that of a server need not be.
+    // A peer certificate is valid for a client too, while a server certificate need not be.
     let peer = launcher.file("--peer-cert-file").zip(launcher.file("--peer-key-file"));
     Some(NodeLaunchSettings {
         manifest: manifest.to_owned(),
@@ -31,6 +32,6 @@ pub(super) fn launch(manifest: &Path) -> Option<NodeLaunchSettings> {
 }
 
 #[cfg(not(feature = "kube"))]
-pub(super) fn launch(_: &Path) -> Option<NodeLaunchSettings> {
+pub(super) fn read_launch_settings(_: &Path) -> Option<NodeLaunchSettings> {
     None
 }

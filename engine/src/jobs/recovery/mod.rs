@@ -1,4 +1,4 @@
-//! Jobs that judge members and write data dirs.
+//! The jobs that diagnose members and write data dirs.
 
 mod backup_folder;
 pub mod doctor;

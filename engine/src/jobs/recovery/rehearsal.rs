@@ -1,4 +1,5 @@
-//! Restores a backup for a server that only has to prove that it boots. The caller runs that server.
+//! Restores a backup for a server that only has to prove that it boots. The caller runs that
+//! server.
 
 use std::path::Path;
 
@@ -14,7 +15,7 @@ use crate::{
     recovery::restore,
 };
 
-/// An open backup.
+/// A backup that is open for a trial restore.
 #[derive(Debug)]
 pub struct Rehearsal {
     input: Input,
@@ -37,12 +38,13 @@ impl Rehearsal {
         Ok(Self { input, reading: reading.clone() })
     }
 
-    /// The length of its db.
+    /// Returns the length of the backup's db.
     pub fn db_bytes(&self) -> u64 {
         self.input.bytes().len() as u64
     }
 
-    /// The SHA-256 of the backup as it is stored, which `sha256sum` prints. `None` if the backup is not one file.
+    /// Returns the SHA-256 of the backup as it is stored, which `sha256sum` prints, or `None` if
+    /// the backup is not one file.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -59,7 +61,8 @@ impl Rehearsal {
         Ok(files(input, None, progress)?.first().map(|file| file.sha256))
     }
 
-    /// What the server must answer. This comes from the backup, so it also checks the restore.
+    /// Returns what the server must answer to a `HashKV` request. This comes from the backup, so it
+    /// also checks the restore.
     ///
     /// # Errors
     /// If a page or a record is damaged.
@@ -72,7 +75,8 @@ impl Rehearsal {
         })
     }
 
-    /// Creates the temporary data dir of `plan`. Unless that `is_in_memory`, the rules for plaintext apply to it.
+    /// Creates the temporary data dir of `plan`. Unless that dir `is_in_memory`, an encrypted
+    /// backup is only restored if plaintext may be written to a disk.
     ///
     /// # Errors
     /// If plaintext must not go to a disk, and as [`restore`](super::restore::restore).
@@ -88,11 +92,14 @@ impl Rehearsal {
                 .unpacking
                 .temp_file_policy
                 .require_disk()
-.map_err(|_| {
-let message = "the backup is encrypted, but its data dir would be written to a disk unencrypted";
-Error::new(Cause::Option(message.into())).at(&input.located().path).hint(Hint::AllowPlaintext)
-})?;
+                .map_err(|_| {
+                    let message = "the backup is encrypted, but its data dir would be written to a disk unencrypted";
+                    Error::new(Cause::Option(message.into()))
+                        .at(&input.located().path)
+                        .hint(Hint::AllowPlaintext)
+                })?;
         }
+
         // The server must report the revision and the hash of the backup.
         plan.contents.keep_revision = true;
         let options = Options { reading, plan, ..Options::default() };

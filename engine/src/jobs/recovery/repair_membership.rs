@@ -35,7 +35,8 @@ pub struct Options {
 pub struct Repaired {
     /// Whether this was a dry run, which writes nothing.
     pub dry_run: bool,
-    /// The path of the new data dir, as the caller gave it. If there are no differences, nothing is written there.
+    /// The path of the new data dir, as the caller gave it. If there are no differences, nothing is
+    /// written there.
     #[serde(serialize_with = "json::path")]
     pub path: PathBuf,
     /// The corrections to the db's member records, in the order of the db.
@@ -45,12 +46,12 @@ pub struct Repaired {
     pub committed: Committed,
 }
 
-/// Compares the members that the db at `path` lists with raft's configuration. If they differ, writes a corrected data
-/// dir `out`. The directory appears only when it is complete.
+/// Compares the members that the db at `path` lists with raft's configuration. If they differ,
+/// writes a corrected data dir `out`. The directory appears only when it is complete.
 ///
 /// # Errors
-/// If the input cannot be read, no WAL proves which members are right, raft has a member that the db does not list, or
-/// `out` exists or cannot be created.
+/// If the input cannot be read, no WAL proves which members are right, raft has a member that the
+/// db does not list, or `out` exists or cannot be created.
 pub fn repair_membership(
     path: &Path,
     out: &Path,

@@ -31,7 +31,7 @@ use crate::{
     jobs::{
         Input, Planned, Removed, StateRead, at,
         reading::json,
-        recovery::several_inputs::suggest_newest_backup_if_input_is_folder,
+        recovery::several_inputs::suggest_newest_backup,
         writing::{findings_on_disk, nearest_existing_ancestor, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
@@ -51,7 +51,8 @@ pub struct Options {
     /// The new cluster, its data dirs, and which parts of the input they contain:
     /// [`restore::Options`].
     pub plan: restore::Options,
-    /// Whether to accept a file whose SHA-256 checksum is wrong or missing. The structure is always verified.
+    /// Whether to accept a file whose SHA-256 checksum is wrong or missing. The structure is always
+    /// verified.
     pub skip_hash_check: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
@@ -120,8 +121,8 @@ pub struct Restored {
     /// By how much the revision was raised.
     pub bump_revision: u64,
     /// Whether the data may not be what the caller needs: an unused file or an earlier timeline of
-    /// the input has writes that it lacks, the input's newest meta page is torn, or the CORRUPT alarm
-    /// is active. `findings` says which.
+    /// the input has writes that it lacks, the input's newest meta page is torn, or the CORRUPT
+    /// alarm is active. `findings` says which.
     #[serde(skip)]
     pub is_suspect: bool,
     /// The token that the member ids were computed from.
@@ -182,7 +183,8 @@ pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Resul
     restore_with_adjusted_plan(path, options, progress, leave_plan_unchanged)
 }
 
-/// Like [`restore`], for a caller whose bump depends on the input.
+/// Like [`restore()`], but `adjust_plan` may change the plan once the input is open, for example to
+/// choose a bump that depends on it.
 pub(super) fn restore_with_adjusted_plan(
     path: &Path,
     options: &Options,
@@ -193,7 +195,7 @@ pub(super) fn restore_with_adjusted_plan(
     let mut plan = restore_plan(&input_paths, &options.plan, progress)?;
     let options = &options_at_moment(path, options, progress)?;
     plan.contents.revision = options.plan.contents.revision;
-    let reading = reading_options_for_plan(&plan, options);
+    let reading = reading_options(&plan, options);
 
     let result = Input::open_and_run_without_retry(path, &reading, progress, |input| {
         input.require_complete_and_consistent(&options.reading, progress)?;
@@ -218,12 +220,10 @@ pub(super) fn restore_with_adjusted_plan(
         }
         Ok(restored)
     });
-    result.map_err(|error| {
-        suggest_newest_backup_if_input_is_folder(error, &options.reading, progress)
-    })
+    result.map_err(|error| suggest_newest_backup(error, &options.reading, progress))
 }
 
-/// Gives the plan the revision of the moment, unless it has its own.
+/// Resolves the point in time in `options` to a revision for the plan, unless the plan has its own.
 fn options_at_moment(
     path: &Path,
     options: &Options,
@@ -240,12 +240,13 @@ fn options_at_moment(
     Ok(options)
 }
 
-fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
+/// Returns the options for opening the input, which say how much of a compressed input `plan`
+/// needs, and where it is unpacked.
+fn reading_options(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
-    let must_keep_omitted_data_off_output_disk = plan.filters_keys_or_revisions();
-    let may_unpack_on_output_disk =
-        !must_keep_omitted_data_off_output_disk && !plan.contents.compact && !options.dry_run;
+    let omits_data = plan.filters_keys_or_revisions();
+    let may_unpack_on_output_disk = !omits_data && !plan.contents.compact && !options.dry_run;
     let temp_dir_override = match plan.output_db_path_of_first_member() {
         Some(output_db_path) if may_unpack_on_output_disk => {
             Some(nearest_existing_ancestor(&output_db_path).to_path_buf())
@@ -270,8 +271,8 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
         NeededContent::UnpackedDbFile(temp_dir_override)
     };
 
-    let revision_or_latest = plan.contents.revision.unwrap_or_default();
-    options.reading.at_revision(revision_or_latest).with_needed_content(needed_content)
+    let revision = plan.contents.revision.unwrap_or_default();
+    options.reading.at_revision(revision).with_needed_content(needed_content)
 }
 
 fn add_input_findings(
@@ -286,7 +287,8 @@ fn add_input_findings(
     restored.findings.extend(unused_file_warnings);
 }
 
-/// The verification refuses a db whose alarms cannot be read.
+/// Whether the CORRUPT alarm is active. Unreadable alarms count as none, because the verification
+/// refuses such a db.
 fn has_corrupt_alarm(input: &Input) -> bool {
     let alarms = input.db().ok().and_then(|db| small::alarms(&Store::new(db)).ok());
     alarms.is_some_and(|it| it.records.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt))
@@ -306,6 +308,7 @@ fn leaves_writes_behind(restored: &Restored, input: &Input, reading: &member::Op
 /// What the caller has found out about the input already.
 #[derive(Default)]
 pub(crate) struct KnownInputFacts<'k> {
+    /// The result of an earlier verification, which need not be repeated.
     pub verification: Option<&'k Verification>,
     /// The checks of the inputs that the state was built from.
     pub passed_integrity_checks: Option<&'k InputChecks>,
@@ -318,6 +321,8 @@ pub(crate) struct KnownInputFacts<'k> {
     pub highest_revision: i64,
 }
 
+/// Verifies `input` and writes the data dirs of `plan`. They get their final names only after the
+/// input is known to be intact and unchanged.
 pub(crate) fn restore_opened_input(
     input: &Input,
     plan: &Plan,
@@ -335,15 +340,15 @@ pub(crate) fn restore_opened_input(
         DataDirWriter { input, plan, options, earlier_verification: known.verification, progress };
     let later_history = LaterHistory {
         is_cut_off: options.reading.moment.is_some(),
-        highest_revision: startup_advisor.highest_revision_of_old_cluster,
+        highest_revision: startup_advisor.highest_old_revision,
     };
     let bumped_plan = writer.plan_with_automatic_bump(&store, later_history)?;
     writer.plan = &bumped_plan;
 
-    let RestoreInProgress { new_db_contents, files_unless_dry_run, verification } =
+    let RestoreInProgress { contents, files, verification } =
         writer.verify_input_and_start_writing()?;
-    let plan = new_db_contents.plan();
-    let staged = writer.finish_data_dirs(&new_db_contents, files_unless_dry_run)?;
+    let plan = contents.plan();
+    let staged = writer.finish_data_dirs(&contents, files)?;
     options.replaced.refuse_reuse(plan, staged.outcome())?;
 
     // This reads the input, so it runs before its last check and before anything gets its name.
@@ -357,25 +362,25 @@ pub(crate) fn restore_opened_input(
     Ok(describe_restore(finished, input_summary, startup_advisor, plan, options))
 }
 
-/// Must be read before anything is written: an unpacked input then gets new meta pages and loses
-/// its checksum. Its other pages stay as they are.
+/// What the result reports about the input. It must be read before anything is written: an unpacked
+/// input then gets new meta pages and loses its checksum. Its other pages stay as they are.
 struct InputSummary {
     v2_store: Summary,
-    raft_commit_status: Committed,
+    committed: Committed,
     checks: InputChecks,
-    how_input_was_read: StateRead,
+    state_read: StateRead,
 }
 
 impl InputSummary {
     fn read(input: &Input, options: &Options, known: &KnownInputFacts<'_>) -> Self {
         Self {
             v2_store: input.read_v2_summary(),
-            raft_commit_status: input.committed(),
+            committed: input.committed(),
             checks: match known.passed_integrity_checks {
                 Some(checks) => checks.clone(),
                 None => InputChecks::performed_on(input, options.skip_hash_check),
             },
-            how_input_was_read: StateRead::of(input, &options.reading),
+            state_read: StateRead::of(input, &options.reading),
         }
     }
 }
@@ -386,6 +391,8 @@ struct FinishedRestore {
     warnings: Vec<Finding>,
 }
 
+/// Assembles the result of a restore. The caller adds the findings about the input, and sets
+/// `is_suspect`.
 fn describe_restore(
     finished: FinishedRestore,
     input: InputSummary,
@@ -394,11 +401,11 @@ fn describe_restore(
     options: &Options,
 ) -> Restored {
     let FinishedRestore { outcome, verification, warnings } = finished;
-    let kept_and_dropped = &outcome.cut;
+    let cut = &outcome.cut;
     let removed = Removed {
         records: outcome.records_removed,
-        keys: kept_and_dropped.keys_dropped,
-        leases: kept_and_dropped.leases_dropped,
+        keys: cut.keys_dropped,
+        leases: cut.leases_dropped,
         alarms: outcome.alarms_cleared,
     };
 
@@ -408,11 +415,11 @@ fn describe_restore(
         cluster_id: plan.cluster.id,
         members: plan.cluster.members.clone(),
         revision: outcome.revision,
-        keys: kept_and_dropped.keys_kept.or(verification.live_keys).unwrap_or_default(),
+        keys: cut.keys_kept.or(verification.live_keys).unwrap_or_default(),
         source_revision: outcome.source_revision,
         compact_revision: outcome.compact_revision,
-        entries_replayed: input.how_input_was_read.entries_applied().unwrap_or_default(),
-        committed: input.raft_commit_status,
+        entries_replayed: input.state_read.entries_applied().unwrap_or_default(),
+        committed: input.committed,
         v2: input.v2_store,
         verified: input.checks.describe(),
         checked: input.checks.to_vec(),
@@ -427,7 +434,7 @@ fn describe_restore(
         is_suspect: false,
         #[cfg(feature = "kube")]
         token: plan.token.clone(),
-        state: input.how_input_was_read,
+        state: input.state_read,
     }
 }
 
@@ -436,6 +443,8 @@ fn orphan_leases(plan: &Plan, keys: Vec<Orphan>) -> Option<OrphanLeases> {
     (!keys.is_empty()).then_some(OrphanLeases { treatment, keys })
 }
 
+/// Writes `data_dirs` as the list `restored`. The fields of a single data dir are also written
+/// beside that list.
 fn serialize_data_dirs<S: Serializer>(
     data_dirs: &[DataDir],
     serializer: S,

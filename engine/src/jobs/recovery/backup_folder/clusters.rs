@@ -1,4 +1,5 @@
-//! Tells the backups of the wanted cluster from those of others. A recovery changes all ids, so ids alone do not decide.
+//! Tells the backups of the wanted cluster from those of others. A recovery changes all ids, so ids
+//! alone do not decide.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +14,14 @@ use crate::{
 };
 
 /// How many of the oldest records are compared.
-const RECORDS: usize = 256;
+const COMPARED_RECORDS: usize = 256;
 
 /// The backups with one cluster id or with common members, the oldest first.
 pub(super) type Series = Vec<BackupFacts>;
 
-/// Groups `backups` into one series for each cluster: by their cluster or member ids, or else by the pattern of their paths. Each
-/// series is sorted by time, and the one with the latest backup comes last.
+/// Groups `backups` into one series for each cluster: by their cluster or member ids, or else by
+/// the pattern of their paths. Each series is sorted by time, and the one with the latest backup
+/// comes last.
 pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let mut sorted = Vec::from_iter(backups);
     sorted.stable_sort_by_key(|backup| backup.sort_key());
@@ -48,11 +50,12 @@ pub(super) fn has_ids(series: &Series) -> bool {
     series.iter().any(|backup| backup.cluster.is_some() || !backup.members.is_empty())
 }
 
-/// For each of `all` series of backups, whether it may belong to the history of the `inputs`. Without inputs, the history is that of the
-/// latest series with known ids.
+/// For each of `all` series of backups, whether it may belong to the history of the `inputs`.
+/// Without inputs, the history is that of the latest series with known ids.
 ///
-/// A restore changes the ids, so other ids do not rule a series out. It is only unrelated if both clusters ran at the same time, or if its
-/// latest backup shares neither a peer URL nor its oldest records with the known dbs. What cannot be read counts as related.
+/// A restore changes the ids, so other ids do not rule a series out. It is only unrelated if both
+/// clusters ran at the same time, or if its latest backup shares neither a peer URL nor its oldest
+/// records with the known dbs. What cannot be read counts as related.
 pub(super) fn related_series(
     all: &[Series],
     inputs: &[&Examined],
@@ -66,15 +69,17 @@ pub(super) fn related_series(
     } else {
         all.iter().rfind(|series| is_of_inputs(series))
     };
+
     let is_related = |series: &Series| {
         if all.len() == 1 || own_series == Some(series) || is_of_inputs(series) || !has_ids(series)
         {
             return true;
         }
-        if own_series.is_some_and(|own_series| ran_side_by_side(series, own_series)) {
+        if own_series.is_some_and(|own_series| ran_concurrently(series, own_series)) {
             return false;
         }
-        // The choice never falls on a series that ends before ours. Counting it as related is harmless, and spares opening it.
+        // A series that ends before that of the inputs is never chosen. Counting it as related is
+        // harmless, and avoids opening it.
         if !inputs.is_empty()
             && own_series.is_some_and(|own_series| ends_before(series, own_series))
         {
@@ -89,15 +94,16 @@ pub(super) fn related_series(
     all.iter().map(is_related).collect()
 }
 
-/// Whether the last backup of `earlier` is older than the first one of `later`, and has no higher revision.
+/// Whether the last backup of `earlier` is older than the first one of `later`, and has no higher
+/// revision.
 fn ends_before(earlier: &Series, later: &Series) -> bool {
     earlier.last().zip(later.first()).is_some_and(|(last, first)| {
         last.sort_key() < first.sort_key() && last.revision <= first.revision
     })
 }
 
-/// Opens the latest backup of `series` whose revision is known. Of a compressed snapshot, it reads only the keys and the checksums of
-/// the values, which are enough to compare it with another db.
+/// Opens the latest backup of `series` whose revision is known. Of a compressed snapshot, it reads
+/// only the keys and the checksums of the values, which are enough to compare it with another db.
 fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> Option<Opened> {
     let latest = series.iter().rfind(|backup| backup.revision.is_some())?;
     let options = options.leaving_db_compressed(StreamingScanNeeds {
@@ -107,31 +113,35 @@ fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> O
     member::open(&latest.path, &options, progress).ok()
 }
 
-/// Whether two clusters ran at the same time, because their backups, sorted by time, alternate again and again. A few turns show
-/// nothing: a cluster gets its original id back whenever it starts with empty data dirs, and copying can reorder file times.
-fn ran_side_by_side(one: &Series, other: &Series) -> bool {
-    const TURNS: usize = 6;
+/// Whether two clusters ran at the same time, because their backups, sorted by time, alternate
+/// again and again. A few turns show nothing: a cluster gets its original id back whenever it
+/// starts with empty data dirs, and copying can reorder file times.
+fn ran_concurrently(one: &Series, other: &Series) -> bool {
+    const MIN_TURNS: usize = 6;
     let mut both = Vec::from_iter(one.iter().chain(other).filter(|it| it.cluster.is_some()));
     both.stable_sort_by_key(|backup| backup.sort_key());
-    both.chunk_by(|backup, next| backup.cluster == next.cluster).count() >= TURNS
+    both.chunk_by(|backup, next| backup.cluster == next.cluster).count() >= MIN_TURNS
 }
 
-/// Whether two dbs have a member at the same peer URL, or most of their oldest records in common. Returns `None` if one cannot be read.
+/// Whether two dbs have a member at the same peer URL, or most of their oldest records in common.
+/// Returns `None` if one cannot be read.
 fn have_common_past(one: &Opened, other: &Opened) -> Option<bool> {
     let (one, other) = (Store::new(one.database().ok()?), Store::new(other.database().ok()?));
     if !peer_urls(&one)?.is_disjoint(&peer_urls(&other)?) {
         return Some(true);
     }
+
     let (one, other) = (KeySpace::open(&one).ok()?, KeySpace::open(&other).ok()?);
     let (mut equal, mut different) = (0, 0);
-    for item in one.bucket()?.items().take(RECORDS) {
+    for item in one.bucket()?.items().take(COMPARED_RECORDS) {
         let item = item.ok()?;
-        let Some(twin) = other.bucket()?.item(item.key).ok()? else { continue };
-        let (own, twin) = (Record::decode(&item).ok()?.kv, Record::decode(&twin).ok()?.kv);
-        if own.key == twin.key
+        let Some(counterpart) = other.bucket()?.item(item.key).ok()? else { continue };
+        let (own, counterpart) =
+            (Record::decode(&item).ok()?.kv, Record::decode(&counterpart).ok()?.kv);
+        if own.key == counterpart.key
             && one
                 .value_encoding()
-                .are_records_equal(own.value, (other.value_encoding(), twin.value))
+                .are_records_equal(own.value, (other.value_encoding(), counterpart.value))
         {
             equal += 1;
         } else {

@@ -21,8 +21,9 @@ use crate::{
 };
 
 impl BackupFolder {
-    /// Lists `path` as a folder of backups, after opening it as a single input has failed with `error`. Returns `None` if it has no
-    /// backup, or if the error shows that it is no such folder.
+    /// Lists `path` as a folder of backups, after opening it as a single input has failed with
+    /// `error`. Returns `None` if it has no backup, or if the error shows that it is no such
+    /// folder.
     pub fn after_error(
         path: &Path,
         error: &Error,
@@ -49,19 +50,21 @@ impl BackupFolder {
         Self::below_path(path, tree, reading, progress)
     }
 
-    /// A tar or zip archive with one readable backup is simply `opened` as that backup. But it may also have an entry that should be a
-    /// backup and is empty or garbage. Then this lists the archive at `path` as a folder, so that this entry is not overlooked.
+    /// Lists the tar or zip archive at `path` as a folder, if it has an entry that should be a
+    /// backup but is empty or garbage. Such an archive was `opened` as its only readable backup, so
+    /// that entry would otherwise be overlooked.
     ///
-    /// Returns `None` if there is no such entry, if the archive holds a data dir, or if the user has chosen one of its entries.
-    pub fn of_archive_with_ruin(
+    /// Returns `None` if there is no such entry, if the archive holds a data dir, or if the user
+    /// has chosen one of its entries.
+    pub fn of_damaged_archive(
         path: &Path,
         opened: &Opened,
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let has_ruin =
+        let has_ruined_entry =
             opened.ignored_data_files.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
-        if !has_ruin || opened.member_files().is_some() || reading.unpacking.has_entry() {
+        if !has_ruined_entry || opened.member_files().is_some() || reading.unpacking.has_entry() {
             return None;
         }
         let tree = reading.unpacking.unpack_tree(path, Path::new(""), progress).ok()??;
@@ -69,7 +72,8 @@ impl BackupFolder {
         (folder.backup_count() > 1).then_some(folder)
     }
 
-    /// Lists all below `path`. If that is a tar or zip archive, `tree` has its unpacked files. Returns `None` without any backup.
+    /// Lists the backups below `path`. If that is a tar or zip archive, `tree` has its unpacked
+    /// files. Returns `None` without any backup.
     fn below_path(
         path: &Path,
         tree: Option<Arc<PackedTree>>,
@@ -93,11 +97,12 @@ impl BackupFolder {
         Some(Self { _tree: tree, ..Self::of_entries(path, entries, options, progress)? })
     }
 
-    /// Lists the backups that lie in the data dir of `member`, where a job in etcd's pod has to put them. A broken link counts too,
-    /// because it stands for a backup that is missing. Returns `None` if there is no backup.
+    /// Lists the backups that lie in the data dir of `member`, where a job in etcd's pod has to put
+    /// them. A broken link counts too, because it stands for a backup that is missing. Returns
+    /// `None` if there is no backup.
     ///
-    /// Three kinds of files are left out: a file named `db`, which is a copy of the member's own db; a file that is still being
-    /// written; and a file that `is_given` as another input.
+    /// Three kinds of files are left out: a file named `db`, which is a copy of the member's own
+    /// db; a file that is still being written; and a file that `is_given` as another input.
     pub fn in_data_dir(
         member: &Opened,
         is_given: impl Fn(&Path) -> bool,
@@ -119,15 +124,17 @@ impl BackupFolder {
             reading.with_only_file_access_options(),
             progress,
         )?;
-        // If the member was unpacked from an archive, keep its files for as long as the folder lives.
+        // If the member was unpacked from an archive, keep its files for as long as the folder
+        // lives.
         Some(Self {
             _tree: reading.unpacking.unpacked_tree_containing(member.root_dir()),
             ..folder
         })
     }
 
-    /// Builds the folder at `path` from the `entries` of its inventory. It describes each backup as far as that is cheap, and unpacks
-    /// only those that the choice depends on. Returns `None` if no file contains a backup or is encrypted.
+    /// Builds the folder at `path` from the `entries` of its inventory. It describes each backup as
+    /// far as that is cheap, and unpacks only those that the choice depends on. Returns `None` if
+    /// no file contains a backup or is encrypted.
     fn of_entries(
         path: &Path,
         mut entries: Vec<Entry>,
@@ -144,9 +151,10 @@ impl BackupFolder {
         entries.retain(|entry| {
             entry.may_hold_data() || entry.is_backup_of_folder() || entry.is_part_of_archive()
         });
+
         let (mut backups, mut skipped_files) = (Vec::new(), BTreeMap::new());
         for entry in entries.iter().take_while(|_| !progress.interrupted()) {
-            if is_broken_link_to_listed_file(entry, &entries) {
+            if links_to_listed_file(entry, &entries) {
                 skipped_files.insert(entry.path.clone(), SkipCause::LinkToListedFile);
             } else if entry.is_backup_of_folder() {
                 let facts = BackupFacts::from_file(entry, &options);
@@ -158,28 +166,31 @@ impl BackupFolder {
             }
         }
         set_times_from_paths(&mut backups);
+
         let candidates = candidates_for_newest(&backups);
         let series = vec![backups];
         let mut folder =
             Self { path: path.to_owned(), options, entries, series, skipped_files, _tree: None };
-        let is_open_candidate = |backup: &BackupFacts| {
+        let is_unread_candidate = |backup: &BackupFacts| {
             backup.revision.is_none() && candidates.len() > 1 && candidates.contains(&backup.path)
         };
-        folder.read_dbs(is_open_candidate, progress);
+        folder.read_dbs(is_unread_candidate, progress);
         if folder.has_several_histories() {
-            // The consistent indexes tell a restore from other falls of the revision.
+            // The consistent indexes tell a restore from other causes of a lower revision.
             folder.read_dbs(|backup| backup.index.is_none(), progress);
         }
         (folder.backup_count() > 0).then_some(folder)
     }
 
-    /// Reads each revision that is still unknown, unless the folder has only one backup. Returns whether it has read any.
+    /// Reads each revision that is still unknown, unless the folder has only one backup. Returns
+    /// whether it has read any.
     pub fn read_unknown_revisions(&mut self, progress: &dyn Progress) -> bool {
         self.backup_count() > 1 && self.read_dbs(|backup| backup.revision.is_none(), progress)
     }
 
-    /// Reads the db of each backup that `is_wanted` and was not read before. It drops the files that turn out to be another program's,
-    /// and groups the rest anew. Returns whether it has read any.
+    /// Reads the db of each backup that `is_wanted` and was not read before. It drops the files
+    /// that turn out to be another program's, and groups the rest anew. Returns whether it has read
+    /// any.
     fn read_dbs(
         &mut self,
         is_wanted: impl Fn(&BackupFacts) -> bool,
@@ -199,7 +210,8 @@ impl BackupFolder {
         has_read
     }
 
-    /// The continuous archives and the folders of etcd-backup-restore in this folder. Each is an input of its own.
+    /// The continuous archives and the folders of etcd-backup-restore in this folder. Each is an
+    /// input of its own.
     pub fn archives(&self) -> BTreeSet<PathBuf> {
         let parts = self.entries.iter().filter(|entry| entry.is_part_of_archive());
         parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect_set()
@@ -211,8 +223,8 @@ impl BackupFolder {
         members.map(|entry| entry.path.as_path())
     }
 
-    /// This folder without the member dirs, and the files of members or archives, that lie in one of the `dirs`. Backups in single files
-    /// stay.
+    /// This folder without the member dirs, and the files of members or archives, that lie in one
+    /// of the `dirs`. Backups in single files stay.
     pub fn without_dirs(mut self, dirs: &[&Path]) -> Self {
         self.entries.retain(|entry| {
             entry.is_standalone_file() || !dirs.iter().any(|dir| entry.path.starts_with(dir))
@@ -221,16 +233,19 @@ impl BackupFolder {
     }
 }
 
-/// Whether `entry` is a link that leads nowhere, while a file with the name of its target is among `all` entries.
-fn is_broken_link_to_listed_file(entry: &Entry, all: &[Entry]) -> bool {
+/// Whether `entry` is a link that leads nowhere, while a file with the name of its target is among
+/// `all` entries.
+fn links_to_listed_file(entry: &Entry, all: &[Entry]) -> bool {
     let Some(target) = entry.missing_link_target() else { return false };
     all.iter().any(|other| other.bytes.is_some() && other.path.file_name() == target.file_name())
 }
 
-/// The paths of the `backups` that may have the highest revision, and so are worth unpacking to read it.
+/// The paths of the `backups` that may have the highest revision, and so are worth unpacking to
+/// read it.
 ///
-/// The files are grouped by job, which is their path without dates and numbers. Each job gives all files that may be the latest by time,
-/// the last one by name, and the last one that is over twice as large as the latest, because etcd may have started empty after it.
+/// The files are grouped by job, which is their path without dates and numbers. Each job gives all
+/// files that may be the latest by time, the last one by name, and the last one that is over twice
+/// as large as the latest, because etcd may have started empty after it.
 fn candidates_for_newest(backups: &[BackupFacts]) -> BTreeSet<PathBuf> {
     let mut jobs: BTreeMap<&str, Vec<&BackupFacts>> = BTreeMap::new();
     for backup in backups {

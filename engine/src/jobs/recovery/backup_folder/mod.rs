@@ -1,7 +1,9 @@
-//! Takes one backup of a folder as an input, and tells the ledger about the others.
+//! Chooses one backup of a folder as an input. The others, its *siblings*, are reported to the
+//! ledger, which checks that the recovered state has the writes of every file.
 //!
-//! No other code chooses among backups. `listing` finds them, `clusters` those of the wanted cluster, and `timeline` puts these in order.
-//! `sentences` words the choice, and `naming` serves the jobs that refuse a folder.
+//! No other code chooses among backups. `listing` finds them, `clusters` selects those of the
+//! wanted cluster, and `timeline` ranks these. `sentences` describes the choice, and `naming`
+//! recommends a backup for the jobs that refuse a folder.
 
 mod clusters;
 mod listing;
@@ -30,15 +32,17 @@ use crate::{
     recovery::ledger::{RevisionDropCause, SkipCause, UnchosenBackupFile, WhyNotChosen},
 };
 
-/// Which backup to take. The first three differ only if the revision has fallen, or the cluster has new ids.
+/// Which backup to take. The first three differ only if the revision has fallen, or the cluster has
+/// new ids.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Preference {
-    /// The highest revision that no restore has abandoned.
+    /// The backup with the highest revision that no restore has abandoned.
     Present,
+    /// The backup with the highest revision of all.
     HighestRevision,
-    /// The latest that has the ids of the other inputs.
+    /// The latest backup that has the ids of the other inputs.
     Latest,
-    /// The one that lies so many places before the latest.
+    /// The backup that lies this many places before the latest.
     Earlier(usize),
 }
 
@@ -59,16 +63,17 @@ pub(super) struct BackupFolder {
 pub(super) struct WithSiblings {
     pub examined: Examined,
     pub siblings: Vec<UnchosenBackupFile>,
-    /// The salvaged files that were passed over. They may have later writes, so each must become an input of its own.
+    /// The salvaged files that were passed over. They may have later writes, so each must become an
+    /// input of its own.
     pub salvaged: Vec<PathBuf>,
 }
 
 /// The result of a choice among the backups.
-struct Chosen<'f, T> {
+struct BackupChoice<'f, T> {
     timeline: Timeline<'f>,
     /// The position of the backup in the timeline.
     position: usize,
-    /// What the attempt to use it gave.
+    /// The result of the attempt to use it.
     attempt: T,
 }
 
@@ -86,18 +91,20 @@ impl BackupFolder {
         self.backups().any(|backup| backup.path == path)
     }
 
-    /// Whether this folder has backups of several clusters (one series each), or a later backup has a lower revision, as after a
-    /// restore. Which backup to recover from then depends on the other paths that the user gave.
+    /// Whether this folder has backups of several clusters (one series each), or a later backup has
+    /// a lower revision, as after a restore. Which backup to recover from then depends on the other
+    /// paths that the user gave.
     pub fn has_several_histories(&self) -> bool {
         let only_rises = |series: &Series| series.iter().filter_map(|it| it.revision).is_sorted();
         self.series.len() > 1 || !self.series.iter().all(only_rises)
     }
 
-    /// Examines the backups of the cluster of `inputs` in the order of `preference`, and returns the first that is intact. If none
-    /// is, returns the first that was tried.
+    /// Examines the backups of the cluster of `inputs` in the order of `preference`, and returns
+    /// the first that is intact. If none is, returns the first that was tried.
     ///
     /// # Errors
-    /// If the `inputs` do not show which of several clusters is wanted, and those of `examine` if no backup is intact.
+    /// If the `inputs` do not show which of several clusters is wanted, and those of `examine` if
+    /// no backup is intact.
     pub fn take_backup(
         &self,
         inputs: &[&Examined],
@@ -115,12 +122,13 @@ impl BackupFolder {
                 && !facts.is_partial_salvage()
                 && !facts.has(Code::Redacted)
         };
-        let Chosen { timeline, position, attempt } =
+        let BackupChoice { timeline, position, attempt } =
             self.choose_backup(inputs, preference, progress, examine, is_intact)?;
         let mut examined = attempt?;
+
         let mut salvaged = salvaged.into_inner();
         if let Ok(diagnosis) = &mut examined.facts.diagnosis {
-            let choice = self.finding_about_choice(&examined.facts.path, &timeline, &salvaged);
+            let choice = self.choice_finding(&examined.facts.path, &timeline, &salvaged);
             diagnosis.findings.push(choice);
             finding::sort(&mut diagnosis.findings);
         }
@@ -128,10 +136,10 @@ impl BackupFolder {
         Ok(WithSiblings { examined, siblings: self.siblings_of(&timeline, position), salvaged })
     }
 
-    /// This folder is the data dir of `member`, with backups in it. Returns the files that need no full comparison with the recovered
-    /// state, each with the reason: for example, backups that a later one supersedes. All other files are compared in full, like any extra
-    /// file in a data dir.
-    pub fn files_passed_over(
+    /// Returns the backups in the data dir of `member`, which is this folder, that need no full
+    /// comparison with the recovered state, each with the reason: for example, a later one
+    /// supersedes it. All other files are compared in full, like any extra file in a data dir.
+    pub fn passed_over_files(
         &self,
         member: &Examined,
         progress: &dyn Progress,
@@ -139,7 +147,8 @@ impl BackupFolder {
         let is_unreadable = |path: &Path| {
             self.backups().any(|it| it.path == path && it.is_db_read && it.revision.is_none())
         };
-        // Find the backup that a recovery would take, without opening any. It is usable unless reading its db has already failed.
+        // Find the backup that a recovery would take, without opening any. It is usable unless
+        // reading its db has already failed.
         let chosen = self.choose_backup(
             &[member],
             Preference::Present,
@@ -148,19 +157,20 @@ impl BackupFolder {
             |is_unreadable| !is_unreadable,
         );
         let Ok(chosen) = chosen else { return Vec::new() };
+
         let mut siblings = self.siblings_of(&chosen.timeline, chosen.position);
-        siblings.retain(|UnchosenBackupFile { entry, why_not_chosen: role }| match role {
+        siblings.retain(|UnchosenBackupFile { entry, why_not_chosen }| match why_not_chosen {
             WhyNotChosen::Skipped(_)
             | WhyNotChosen::Earlier { .. }
             | WhyNotChosen::LowerRevisionOfUnknownAge(_) => true,
-            // These have another history than the next backup for certain, which their role explains better than their records.
-            // In a `RevisionDrop`, the revision goes down from one backup to the next.
+            // These certainly have another history than the next backup, which the drop of the
+            // revision explains better than their records.
             WhyNotChosen::NextToRevisionDrop {
                 cause: RevisionDropCause::Restore | RevisionDropCause::Unknown,
                 ..
             } => true,
-            // Broken links and encrypted files that may only hold certificates cannot be compared. The rules for a folder excuse them
-            // if the WALs are complete.
+            // Broken links and encrypted files that may only hold certificates cannot be compared.
+            // The rules for a folder excuse them if the WALs are complete.
             _ => {
                 entry.missing_link_target().is_some()
                     || matches!(entry.kind, EntryKind::Ambiguous(Some(_)))
@@ -169,8 +179,8 @@ impl BackupFolder {
         siblings
     }
 
-    /// Calls `try_backup` on the backups of the cluster of `inputs`, in the order of `preference`, until a result `is_usable`. If none
-    /// is, the choice falls on the first that was tried.
+    /// Calls `try_backup` on the backups of the cluster of `inputs`, in the order of `preference`,
+    /// until a result `is_usable`. If none is, the choice falls on the first that was tried.
     fn choose_backup<T>(
         &self,
         inputs: &[&Examined],
@@ -178,28 +188,28 @@ impl BackupFolder {
         progress: &dyn Progress,
         try_backup: impl Fn(&Path) -> T,
         is_usable: impl Fn(&T) -> bool,
-    ) -> Result<Chosen<'_, T>, Error> {
+    ) -> Result<BackupChoice<'_, T>, Error> {
         let mut timeline = self.timeline_for(inputs, progress)?;
         let mut first_failure = None;
         while let Some(position) = preference.next_position(&timeline, inputs) {
             let attempt = try_backup(&timeline.backups[position].path);
             progress.go_on()?;
             if is_usable(&attempt) {
-                return Ok(Chosen { timeline, position, attempt });
+                return Ok(BackupChoice { timeline, position, attempt });
             }
             timeline.unusable.insert(position);
             first_failure.get_or_insert((position, attempt));
         }
         match first_failure {
-            Some((position, attempt)) => Ok(Chosen { timeline, position, attempt }),
+            Some((position, attempt)) => Ok(BackupChoice { timeline, position, attempt }),
             // No backup belongs to the cluster of the inputs.
             None => Err(self.several_clusters_error()),
         }
     }
 
-    /// The backups in this folder that may come from the same cluster as `inputs`, before or after a restore, oldest first.
-    /// `inputs` are the other data dirs and snapshots of the recovery. Fails if there are none and the folder has unrelated
-    /// clusters.
+    /// The backups in this folder that may come from the same cluster as `inputs`, before or after
+    /// a restore, oldest first. `inputs` are the other data dirs and snapshots of the recovery.
+    /// Fails if there are none and the folder has unrelated clusters.
     fn timeline_for(
         &self,
         inputs: &[&Examined],
@@ -215,41 +225,44 @@ impl BackupFolder {
         Ok(Timeline { backups, unusable: BTreeSet::new() })
     }
 
-    /// Every entry of this folder with the reason why it was not taken, except the backup at the position `taken` of `timeline`. An
-    /// entry that is no known backup, such as a copy of a member, cannot be ordered, so it counts as possibly later.
+    /// Every entry of this folder with the reason why it was not taken, except the backup at the
+    /// position `taken` of `timeline`. An entry that is no known backup, such as a copy of a
+    /// member, cannot be ordered, so it counts as possibly later.
     fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<UnchosenBackupFile> {
         let positions = map_of(timeline.backups.iter().map(|it| &it.path).zip(0..));
         let all_backups = set_of(self.backups().map(|backup| &backup.path));
         let mut siblings = Vec::new();
         for entry in &self.entries {
-            let role = match (positions.get(&entry.path), self.skipped_files.get(&entry.path)) {
-                (Some(position), _) if *position == taken => continue,
-                (Some(position), _) => timeline.role_of(*position, taken),
-                _ if all_backups.contains(&entry.path) => {
-                    WhyNotChosen::Skipped(SkipCause::OtherCluster)
-                }
-                _ if entry.kind == EntryKind::UnfinishedBackup => {
-                    WhyNotChosen::Skipped(SkipCause::Unfinished)
-                }
-                (None, Some(cause)) => WhyNotChosen::Skipped(*cause),
-                (None, None) => WhyNotChosen::PossiblyNewerThanChosen,
-            };
-            siblings.push(UnchosenBackupFile { entry: entry.clone(), why_not_chosen: role });
+            let why_not_chosen =
+                match (positions.get(&entry.path), self.skipped_files.get(&entry.path)) {
+                    (Some(position), _) if *position == taken => continue,
+                    (Some(position), _) => timeline.why_not_chosen(*position, taken),
+                    _ if all_backups.contains(&entry.path) => {
+                        WhyNotChosen::Skipped(SkipCause::OtherCluster)
+                    }
+                    _ if entry.kind == EntryKind::UnfinishedBackup => {
+                        WhyNotChosen::Skipped(SkipCause::Unfinished)
+                    }
+                    (None, Some(cause)) => WhyNotChosen::Skipped(*cause),
+                    (None, None) => WhyNotChosen::PossiblyNewerThanChosen,
+                };
+            siblings.push(UnchosenBackupFile { entry: entry.clone(), why_not_chosen });
         }
         siblings
     }
 }
 
 impl Preference {
-    /// The position of the backup that this preference picks among the usable ones in `timeline`, or `None` if there is none.
+    /// The position of the backup that this preference picks among the usable ones in `timeline`,
+    /// or `None` if there is none.
     ///
-    /// `Latest` prefers a backup with the ids of the other `inputs`. `Earlier(n)` picks the latest one that lies at least n places
-    /// before the last, and falls back to the highest revision.
+    /// `Latest` prefers a backup with the ids of the other `inputs`. `Earlier(n)` picks the latest
+    /// one that lies at least n places before the last, and falls back to the highest revision.
     ///
     /// `Present` picks the highest revision since the last restore that lowered the revision.
     fn next_position(self, timeline: &Timeline<'_>, inputs: &[&Examined]) -> Option<usize> {
         match self {
-            Self::Present => timeline.with_highest_revision(timeline.start_of_present_history()),
+            Self::Present => timeline.with_highest_revision(timeline.present_history_start()),
             Self::HighestRevision => timeline.with_highest_revision(0),
             Self::Latest => timeline
                 .latest_wanted(|backup| clusters::has_ids_of_input(backup, inputs))

@@ -11,15 +11,16 @@ use crate::{
 /// Backups in the order in which they were taken. The methods name a backup by its position.
 pub(super) struct Timeline<'t> {
     pub backups: Vec<&'t BackupFacts>,
-    /// The positions of those that were tried in vain.
+    /// The positions of the backups that were tried and turned out to be unusable.
     pub unusable: BTreeSet<usize>,
 }
 
 impl Timeline<'_> {
-    /// Whether the backup at `position` has a lower revision than the one before it because the cluster was restored: it is clearly later,
-    /// and its raft index shows a new log. Backups without a known revision, or whose names mark their member as corrupt or cut off, are
+    /// Whether the backup at `position` has a lower revision than the one before it because the
+    /// cluster was restored: it is clearly later, and its raft index shows a new log. Backups
+    /// without a known revision, or whose names mark their member as corrupt or cut off, are
     /// ignored.
-    fn has_fallen_by_restore(&self, position: usize) -> bool {
+    fn dropped_by_restore(&self, position: usize) -> bool {
         let is_reliable =
             |backup: &BackupFacts| backup.revision.is_some() && Suspect::of(&backup.path).is_none();
         let (backup, earlier) = (self.backups[position], &self.backups[..position]);
@@ -30,17 +31,18 @@ impl Timeline<'_> {
             && backup.shows_restore_since(earlier)
     }
 
-    /// The position of the first backup after the last restore that lowered the revision, or 0 if there was none.
-    pub fn start_of_present_history(&self) -> usize {
+    /// The position of the first backup after the last restore that lowered the revision, or 0 if
+    /// there was none.
+    pub fn present_history_start(&self) -> usize {
         let mut positions = 0..self.backups.len();
-        positions.rfind(|position| self.has_fallen_by_restore(*position)).unwrap_or_default()
+        positions.rfind(|position| self.dropped_by_restore(*position)).unwrap_or_default()
     }
 
     /// The position of the best backup that has not proven unusable.
     ///
-    /// The criteria are, in this order: its member had no alarm CORRUPT; it lies at or after the position `start`, where the wanted
-    /// history begins; its revision; its raft index; and its time. A backup whose revision or index was not read counts as just after
-    /// the one before it.
+    /// The criteria are, in this order: its member had no alarm CORRUPT; it lies at or after the
+    /// position `start`, where the wanted history begins; its revision; its raft index; and its
+    /// time. A backup whose revision or index was not read counts as just after the one before it.
     pub fn with_highest_revision(&self, start: usize) -> Option<usize> {
         let (mut revision, mut best) = (None, None);
         for (position, backup) in self.backups.iter().enumerate() {
@@ -54,27 +56,28 @@ impl Timeline<'_> {
         best.map(|(.., position)| position)
     }
 
-    /// The position of the latest usable backup that `is_wanted`. One from a member with the alarm CORRUPT is only taken if there is no
-    /// other; among equals, `max_by_key` returns the last.
+    /// The position of the latest usable backup that `is_wanted`. One from a member with the alarm
+    /// CORRUPT is only taken if there is no other; among equals, `max_by_key` returns the last.
     pub fn latest_wanted(&self, is_wanted: impl Fn(&BackupFacts) -> bool) -> Option<usize> {
         let usable = (0..self.backups.len()).filter(|position| !self.unusable.contains(position));
         let wanted = usable.filter(|position| is_wanted(self.backups[*position]));
         wanted.max_by_key(|position| !self.is_from_corrupt_member(*position))
     }
 
-    /// Whether the backup at `position` is marked as from a corrupt or diverged member. Such a backup is the last resort.
+    /// Whether the backup at `position` is marked as from a corrupt or diverged member. Such a
+    /// backup is the last resort.
     fn is_from_corrupt_member(&self, position: usize) -> bool {
         Suspect::of(&self.backups[position].path).is_some_and(Suspect::is_damage)
     }
 
-    /// Says why the backup at `position` was not taken for the recovery, given that the one at `taken` was. The check for lost
-    /// writes decides by this role how much of it to compare with the recovered state.
+    /// Says why the backup at `position` was not taken for the recovery, given that the one at
+    /// `taken` was. The check for lost writes decides by this reason how much of it to compare with
+    /// the recovered state.
     ///
     /// Revisions only rise within one history, so a backup is judged by the next one. If it has no
-    /// next one, or its revision is unknown, it is judged by the one that was taken. `RevisionDrop`
-    /// means that the revision goes down. `Later` is the role when nothing else applies: it may be
-    /// newer, and must be compared in full.
-    pub fn role_of(&self, position: usize, taken: usize) -> WhyNotChosen {
+    /// next one, or its revision is unknown, it is judged by the one that was taken. If nothing
+    /// else applies, it may be newer, and must be compared in full.
+    pub fn why_not_chosen(&self, position: usize, taken: usize) -> WhyNotChosen {
         let (backup, chosen) = (self.backups[position], self.backups[taken]);
         if self.unusable.contains(&position) {
             return WhyNotChosen::Unusable(backup.clone());
@@ -82,8 +85,9 @@ impl Timeline<'_> {
         if backup.revision.is_some()
             && let Some(next) = self.next_reliable(position, taken)
         {
-            return self.role_before(position, next, taken);
+            return self.compare_with_next(position, next, taken);
         }
+
         if chosen.order_to(backup).is_later() {
             return WhyNotChosen::Skipped(SkipCause::OlderByTime);
         }
@@ -94,7 +98,7 @@ impl Timeline<'_> {
                 let cause = if has_same_sender && backup.time > chosen.time {
                     RevisionDropCause::MemberRollback
                 } else {
-                    unexplained_fall(chosen, backup)
+                    unexplained_drop_cause(chosen, backup)
                 };
                 WhyNotChosen::NextToRevisionDrop { from, to, cause }
             }
@@ -103,9 +107,9 @@ impl Timeline<'_> {
         }
     }
 
-    /// The position of the first backup after `position` that is usable and has a known revision. A backup whose name marks its member
-    /// as corrupt or cut off does not count, unless it is the one that was `taken`, because its revision says nothing about the
-    /// cluster.
+    /// The position of the first backup after `position` that is usable and has a known revision. A
+    /// backup whose name marks its member as corrupt or cut off does not count, unless it is the
+    /// one that was `taken`, because its revision says nothing about the cluster.
     fn next_reliable(&self, position: usize, taken: usize) -> Option<usize> {
         (position + 1..self.backups.len()).find(|next| {
             let backup = self.backups[*next];
@@ -115,26 +119,34 @@ impl Timeline<'_> {
         })
     }
 
-    /// Says why the backup at `position` was not taken, by comparing it with the next one, at `next_position`; both have a known
-    /// revision. `taken` is the position of the backup that was taken.
+    /// Says why the backup at `position` was not taken, by comparing it with the next one, at
+    /// `next_position`; both have a known revision. `taken` is the position of the backup that was
+    /// taken.
     ///
-    /// There are four outcomes. The revision falls between the two. Or it rises, but their order is unknown; with equal revisions, the
-    /// order does not matter. Or a restore lies between them, which makes a comparison pointless. Or it is simply an earlier backup.
-    fn role_before(&self, position: usize, next_position: usize, taken: usize) -> WhyNotChosen {
+    /// There are four outcomes. The revision falls between the two. Or it rises, but their order is
+    /// unknown; with equal revisions, the order does not matter. Or a restore lies between them,
+    /// which makes a comparison pointless. Or it is simply an earlier backup.
+    fn compare_with_next(
+        &self,
+        position: usize,
+        next_position: usize,
+        taken: usize,
+    ) -> WhyNotChosen {
         let (backup, next) = (self.backups[position], self.backups[next_position]);
         let (from, to) = (backup.revision.unwrap_or_default(), next.revision.unwrap_or_default());
-        let is_known_to_be_earlier = backup.has_exact_time
+        let is_certainly_earlier = backup.has_exact_time
             || (backup.path < next.path && day_in_file_name(&backup.path).is_some())
             || next.order_to(backup).is_later()
             || self.backups[taken].order_to(backup).is_later();
+
         if to < from {
-            let cause = if next_position <= taken && self.has_fallen_by_restore(next_position) {
+            let cause = if next_position <= taken && self.dropped_by_restore(next_position) {
                 RevisionDropCause::Restore
             } else {
-                unexplained_fall(backup, next)
+                unexplained_drop_cause(backup, next)
             };
             WhyNotChosen::NextToRevisionDrop { from, to, cause }
-        } else if from < to && !is_known_to_be_earlier {
+        } else if from < to && !is_certainly_earlier {
             WhyNotChosen::LowerRevisionOfUnknownAge(backup.clone())
         } else if next.shows_restore_since(&self.backups[..next_position]) {
             WhyNotChosen::Skipped(SkipCause::BeforeRestore)
@@ -148,7 +160,7 @@ impl Timeline<'_> {
 /// restore explains it. If `lower` is clearly later, the cluster really went back, for an `Unknown`
 /// reason. Otherwise copying may have changed the files' times, and so their order
 /// (`UnreliableFileTimes`).
-fn unexplained_fall(higher: &BackupFacts, lower: &BackupFacts) -> RevisionDropCause {
+fn unexplained_drop_cause(higher: &BackupFacts, lower: &BackupFacts) -> RevisionDropCause {
     if lower.order_to(higher).is_later() {
         RevisionDropCause::Unknown
     } else {
@@ -195,11 +207,7 @@ mod tests {
                     }));
                 let timeline =
                     Timeline { backups: backups.iter().collect(), unusable: BTreeSet::new() };
-                assert_eq!(
-                    timeline.start_of_present_history(),
-                    present,
-                    "{what}, {seconds} s apart"
-                );
+                assert_eq!(timeline.present_history_start(), present, "{what}, {seconds} s apart");
             }
         }
     }
@@ -227,7 +235,7 @@ mod tests {
             let unusable = (0..revisions.len()).filter(|at| revisions[*at] < 0).collect();
             let timeline = Timeline { backups: backups.iter().collect(), unusable };
             let taken = timeline.with_highest_revision(0).unwrap();
-            let roles = (0..revisions.len()).map(|at| match timeline.role_of(at, taken) {
+            let roles = (0..revisions.len()).map(|at| match timeline.why_not_chosen(at, taken) {
                 _ if at == taken => 'T',
                 WhyNotChosen::Skipped(_) | WhyNotChosen::Earlier { .. } => 's',
                 WhyNotChosen::Unusable(_) => 'u',

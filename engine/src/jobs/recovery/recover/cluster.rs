@@ -1,4 +1,5 @@
-//! The cluster that a recovery creates: the old one, except for what the caller overrides.
+//! Plans the cluster that a recovery creates. It is the old one, except for what the caller
+//! overrides.
 
 use std::path::PathBuf;
 
@@ -15,7 +16,8 @@ use crate::{
     recovery::voters::{Address, Settings, decide},
 };
 
-/// Where the data dirs go, and what differs from the old cluster. With `None`, the recovery chooses.
+/// Where the data dirs go, and what differs from the old cluster. With `None`, the recovery
+/// chooses.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Cluster {
@@ -23,16 +25,19 @@ pub struct Cluster {
     pub root: Option<PathBuf>,
     /// Without `root`: the data dir of one member.
     pub data_dir: Option<PathBuf>,
-    /// The directory for its WAL, or with `root` for all WAL dirs; `None` for `member/wal` in each data dir.
+    /// The directory for its WAL, or with `root` for all WAL dirs; `None` for `member/wal` in each
+    /// data dir.
     pub wal_dir: Option<PathBuf>,
-    /// The name of that member. By default, it is the only voter, or else the member whose log is the newest.
+    /// The name of that member. By default, it is the only voter, or else the member whose log is
+    /// the newest.
     pub name: Option<String>,
     /// Its peer URLs, separated by commas.
     pub initial_advertise_peer_urls: Option<String>,
     /// All members, as `name=url,…`. By default, they are the old voters.
     pub initial_cluster: Option<String>,
-    /// The token. By default, it is a hash of the old cluster id, the members and the state: equal states form one cluster
-    /// on every node, and different ones cannot join each other. Without `bump_revision`, that hash is appended to a token.
+    /// The token. By default, it is a hash of the old cluster id, the members and the state: equal
+    /// states form one cluster on every node, and different ones cannot join each other. Without
+    /// `bump_revision`, that hash is appended to a token.
     pub initial_cluster_token: Option<String>,
     /// How much to raise the revision. With 0, the history stays.
     pub bump_revision: Option<u64>,
@@ -56,14 +61,14 @@ impl Cluster {
 
     /// The options for these nodes, without a token and without the restore.
     fn node_options(&self, manifests: &[PathBuf]) -> restore_nodes::Options {
-        let of_one = |path: &Option<PathBuf>| path.clone().filter(|_| self.root.is_none());
+        let unless_root = |path: &Option<PathBuf>| path.clone().filter(|_| self.root.is_none());
         let given = restore_nodes::Given {
             name: self.name.clone(),
             initial_advertise_peer_urls: self.initial_advertise_peer_urls.clone(),
             initial_cluster: self.initial_cluster.clone(),
             initial_cluster_token: None,
-            data_dir: of_one(&self.data_dir),
-            wal_dir: of_one(&self.wal_dir),
+            data_dir: unless_root(&self.data_dir),
+            wal_dir: unless_root(&self.wal_dir),
         };
         let (root, wal_root) = (self.root.clone(), self.root.as_ref().and(self.wal_dir.clone()));
         restore_nodes::Options {
@@ -77,8 +82,8 @@ impl Cluster {
 }
 
 impl Found {
-    /// The options of the restore, without its members.
-    pub(super) fn restoring(&self, cluster: &Cluster) -> Result<restore::Options, Error> {
+    /// Returns the options of the restore, still without its members and its token.
+    pub(super) fn restore_options(&self, cluster: &Cluster) -> Result<restore::Options, Error> {
         let bump = cluster.bump_revision.unwrap_or(self.state()?.1.bump_revision);
         let mut options = restore::Options {
             reading: self.reading.clone(),
@@ -97,44 +102,52 @@ impl Found {
         Ok(options)
     }
 
-    /// All members of the new cluster, those that get a data dir, and what differs from the stored members.
-    pub(super) fn members(
+    /// Returns the new `--initial-cluster`, the members that get a data dir, and a description of
+    /// each difference from the stored members.
+    pub(super) fn plan_members(
         &self,
         cluster: &Cluster,
     ) -> Result<(String, Target, Vec<String>), Error> {
         let old = &self.state()?.1.initial_cluster;
-        let all = cluster.initial_cluster.as_ref().unwrap_or(old);
+        let members = cluster.initial_cluster.as_ref().unwrap_or(old);
         if let Some(root) = &cluster.root {
             let changes = cluster
                 .initial_cluster
                 .is_none()
-                .then(|| self.stored.default_new_membership().changes());
+                .then(|| self.old_membership.default_new_membership().changes());
             return Ok((
-                all.clone(),
+                members.clone(),
                 Target::All { root: root.clone(), wal_root: cluster.wal_dir.clone() },
                 changes.unwrap_or_default(),
             ));
         }
-        let listed = parsed(all)?;
+
+        let listed = parse_members(members)?;
         let names: Vec<&str> = listed.names().collect();
-        let newest = self.name.as_deref().filter(|name| names.contains(name));
-        let only = names.first().copied().filter(|_| names.len() == 1);
-        let Some(name) = cluster.name.as_deref().or(only).or(newest) else {
+        let newest_name = self.name.as_deref().filter(|name| names.contains(name));
+        let only_name = names.first().copied().filter(|_| names.len() == 1);
+        let Some(name) = cluster.name.as_deref().or(only_name).or(newest_name) else {
             let message = format!(
                 "the cluster members are {}: specify the member name for this data dir",
                 names.join(", ")
             );
             return Err(Cause::Option(message.into()).into());
         };
-        let own = urls(&listed, name).or_else(|| urls(&listed, only?));
-        let advertised = cluster.initial_advertise_peer_urls.clone().or(own).unwrap_or_default();
+
+        let own_urls = joined_urls(&listed, name).or_else(|| joined_urls(&listed, only_name?));
+        let advertised =
+            cluster.initial_advertise_peer_urls.clone().or(own_urls).unwrap_or_default();
         let own = Address {
             name: name.to_owned(),
             urls: advertised.split(',').map(str::to_owned).collect(),
         };
-        let (all, changes) = match cluster.initial_cluster {
-            Some(_) => (all.clone(), Vec::new()),
-            None => self.with(&Settings { own, others: Vec::new(), is_from_joining: false })?,
+        let (members, changes) = match cluster.initial_cluster {
+            Some(_) => (members.clone(), Vec::new()),
+            None => self.members_for_node(&Settings {
+                own,
+                others: Vec::new(),
+                is_from_joining: false,
+            })?,
         };
         let target = Target::One {
             name: name.to_owned(),
@@ -142,17 +155,20 @@ impl Found {
             data_dir: cluster.data_dir.clone().unwrap_or_else(|| format!("{name}.etcd").into()),
             wal_dir: cluster.wal_dir.clone(),
         };
-        Ok((all, target, changes))
+        Ok((members, target, changes))
     }
 
-    /// The members for a node with these settings, and what differs from the stored ones.
-    fn with(&self, settings: &Settings) -> Result<(String, Vec<String>), Error> {
-        let decided =
-            decide(&self.stored, Some(settings)).map_err(|why| Cause::Option(why.into()))?;
+    /// Returns the new `--initial-cluster` for a node with these `settings`, and a description of
+    /// each difference from the stored members.
+    fn members_for_node(&self, settings: &Settings) -> Result<(String, Vec<String>), Error> {
+        let decided = decide(&self.old_membership, Some(settings))
+            .map_err(|why| Cause::Option(why.into()))?;
         Ok((decided.initial_cluster(), decided.changes()))
     }
 
-    /// The token for these members.
+    /// Returns the cluster token for `members`. The caller's token is used as it is only if the
+    /// caller also gave the bump. Otherwise the token is, or ends with, a hash of the members and
+    /// the state.
     pub(super) fn token(
         &self,
         cluster: &Cluster,
@@ -163,14 +179,15 @@ impl Found {
         if let (Some(token), Some(_)) = (given, cluster.bump_revision) {
             return Ok(token.clone());
         }
+
         let (state, recovery) = self.state()?;
         let bump = cluster.bump_revision.unwrap_or(recovery.bump_revision);
         let hashed = state.db().and_then(|db| Ok(fingerprint(&Store::new(db), progress)?));
-        let state = hashed.map_err(|error| state.replace_with_root_cause(error))?;
+        let state_hash = hashed.map_err(|error| state.replace_with_root_cause(error))?;
         let derived = founding::token(
-            (self.cluster, &self.stored),
+            (self.cluster, &self.old_membership),
             members,
-            (state, bump),
+            (state_hash, bump),
             &cluster.contents,
         );
         // Each node computes the bump from its own inputs, and nodes that disagree must not join.
@@ -180,7 +197,8 @@ impl Found {
         })
     }
 
-    /// The options for the nodes of `manifests`, and what differs from the stored members. A single node keeps the others.
+    /// The options for the nodes of `manifests`, and what differs from the stored members. A single
+    /// node keeps the others.
     #[cfg(feature = "kube")]
     pub(super) fn node_options(
         &self,
@@ -190,13 +208,13 @@ impl Found {
     ) -> Result<(restore_nodes::Options, Vec<String>), Error> {
         let cluster = &self.cluster_at_moment(cluster, progress)?;
         let mut options = restore_nodes::Options {
-            restore: self.restoring(cluster)?,
+            restore: self.restore_options(cluster)?,
             ..cluster.node_options(manifests)
         };
         let described = restore_nodes::nodes(&options)?;
         let (members, changes) =
             match (described.nodes.as_slice(), &cluster.initial_cluster, &cluster.root) {
-                ([one], None, None) => self.with(&one.settings)?,
+                ([node], None, None) => self.members_for_node(&node.settings)?,
                 _ => (described.initial_cluster, Vec::new()),
             };
         options.given.initial_cluster_token = Some(self.token(cluster, &members, progress)?);
@@ -205,11 +223,11 @@ impl Found {
     }
 }
 
-fn parsed(members: &str) -> Result<InitialCluster, Error> {
+fn parse_members(members: &str) -> Result<InitialCluster, Error> {
     Ok(InitialCluster::parse(members).map_err(crate::recovery::restore::Error::from)?)
 }
 
 /// The peer URLs of a member, separated by commas.
-fn urls(members: &InitialCluster, name: &str) -> Option<String> {
+fn joined_urls(members: &InitialCluster, name: &str) -> Option<String> {
     Some(members.peer_urls(name)?.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
 }

@@ -1,4 +1,5 @@
-//! The id of a recovered cluster depends on its state. So it can later prove which state that was.
+//! Derives the token, and thus the id, of a recovered cluster from its state. The id can later
+//! prove which state the cluster began with.
 
 use crate::{
     base::collections::set_of,
@@ -21,45 +22,50 @@ use crate::{
     recovery::voters::OldMembership,
 };
 
-/// The token for `members` that follow the `old` cluster. `state` is a fingerprint.
+/// Computes the token of a cluster of `members` that follows the `old` one. `state_hash` is the
+/// fingerprint of the recovered data.
 ///
-/// Every release must compute the same token, or it does not recognise the clusters that earlier ones have recovered.
+/// Every release must compute the same token, or it does not recognise the clusters that earlier
+/// ones have recovered.
 pub(super) fn token(
     (old, stored): (Option<ClusterId>, &OldMembership),
     members: &str,
-    (state, bump): (u64, u64),
+    (state_hash, bump): (u64, u64),
     contents: &Contents,
 ) -> String {
     // A node may know a name that the data and the other nodes lack. All must still get one token.
     let stored = stored.default_new_membership().members;
-    let as_stored = |pair: &str| {
+    let with_stored_name = |pair: &str| {
         let url = pair.split_once('=').unwrap_or_default().1;
-        let known = stored.iter().find(|one| one.peer_urls.iter().any(|own| own == url));
-        known.map_or_else(|| pair.to_owned(), |one| format!("{}={url}", one.name))
+        let known = stored.iter().find(|member| member.peer_urls.iter().any(|own| own == url));
+        known.map_or_else(|| pair.to_owned(), |member| format!("{}={url}", member.name))
     };
-    let mut members: Vec<String> = members.split(',').map(as_stored).collect();
+    let mut members: Vec<String> = members.split(',').map(with_stored_name).collect();
     members.sort_unstable();
+
     let mut hasher = StableHasher::default();
     hasher.optional(old.map(|id| id.0.to_le_bytes()));
     hasher.length(members.len());
     for member in &members {
         hasher.text(member);
     }
-    hasher.number(state);
+    hasher.number(state_hash);
     hasher.number(bump);
     contents.hash_changes(&mut hasher);
     format!("recovered-{:016x}", hasher.finish())
 }
 
-/// A cluster id has shown its state.
+/// The evidence, from its id, that a cluster was recovered from a certain state.
 #[derive(Clone, Copy)]
 pub(in crate::jobs::recovery) struct Proof {
     /// The bump, if the id shows that too.
     pub bump: Option<u64>,
 }
 
-/// Whether a recovery of all of `state` has founded the cluster of `member`.
-pub(in crate::jobs::recovery) fn proof(
+/// Checks whether the cluster of `member` was created by a recovery of all of `state`. Its id must
+/// either have the [`Mark`] of that state, or result from the state's [`token`] with one of the
+/// likely bumps.
+pub(in crate::jobs::recovery) fn prove_origin(
     member: &Examined,
     (state, recovered): (&Opened, &RecoveryOutcome),
     progress: &dyn Progress,
@@ -71,21 +77,23 @@ pub(in crate::jobs::recovery) fn proof(
     if has_mark(id, recovered.cluster, &store)? {
         return Ok(Some(Proof { bump: None }));
     }
-    let state = fingerprint(&store, progress)?;
+
+    let state_hash = fingerprint(&store, progress)?;
     let logged = member.members_in_wal_if_own_name_is_unknown();
-    let pairs =
-        logged.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
+    let pairs = logged
+        .iter()
+        .flat_map(|peer| peer.peer_urls.iter().map(|url| format!("{}={url}", peer.name)));
     let logged = Vec::from_iter(set_of(pairs)).join(",");
     let gives_id = |members: &str, bump: u64| {
         let token = token(
             (recovered.cluster, &recovered.voter_evidence),
             members,
-            (state, bump),
+            (state_hash, bump),
             &Contents::default(),
         );
         InitialCluster::parse(members).and_then(|it| it.cluster(&token)).is_ok_and(|it| it.id == id)
     };
-    // A backup that was damaged since raises today's bump.
+    // The bump may have been lower then, because a backup that was damaged since raises it.
     let bump = [recovery.bump_revision, REVISION_BUMP_UNIT, 0]
         .into_iter()
         .find(|bump| gives_id(&recovery.initial_cluster, *bump) || gives_id(&logged, *bump));

@@ -1,7 +1,8 @@
 //! Writes the best state that data dirs, logs and backups give together.
 //!
-//! [`find`] builds that state and checks it against every input, exactly as [`doctor`](super::doctor) does. [`Found`] then
-//! writes it as data dirs or as a snapshot.
+//! A *state* is the data of one etcd store at one revision. [`find`] builds the best one and checks
+//! it against every input, exactly as [`doctor`](super::doctor) does. [`Found`] then writes it as
+//! data dirs or as a snapshot.
 //!
 //! ```no_run
 //! # use etcdsnap_engine::{Error, jobs::{PlainWords, doctor, recover}, progress::Silent};
@@ -57,8 +58,9 @@ use crate::{
     recovery::voters::OldMembership,
 };
 
-/// What is wrong with a member whose log continues another db. The state does not have that damage.
-const LOST_DB: [Code; 8] = [
+/// The findings about a member whose WAL is applied to another db. The recovered state does not
+/// have that damage.
+const LOST_DB_CODES: [Code; 8] = [
     Code::DbBlank,
     Code::DbDamaged,
     Code::DbMissing,
@@ -80,6 +82,7 @@ pub struct Found {
     verification: Option<Verification>,
     /// The checks that the inputs of the state have passed.
     checks: InputChecks,
+    /// The member's unusable db that the state replaces, if there is one.
     rebuilt: Option<Rebuilt>,
     pub(super) reading: member::Options,
     /// The voters that any input lists.
@@ -87,9 +90,12 @@ pub struct Found {
     pub(super) voters: Vec<Member>,
     /// The paths that were read.
     sources: Vec<PathBuf>,
+    /// The id of the old cluster.
     pub(super) cluster: Option<ClusterId>,
+    /// The old members, with the names and URLs that other inputs add.
     members: Vec<Member>,
-    stored: OldMembership,
+    /// What all inputs say about the old members.
+    old_membership: OldMembership,
     /// A WAL dir that the caller gave.
     wal_dir: Option<PathBuf>,
     /// The name of the member whose log is the newest.
@@ -100,18 +106,19 @@ pub struct Found {
 /// Builds the best state of `paths`, and checks it against each of them.
 ///
 /// # Errors
-/// As [`doctor`](super::doctor::doctor). Also if a path that may hold data cannot be read, or a server is using one.
+/// As [`doctor`](super::doctor::doctor). Also if a path that may hold data cannot be read, or a
+/// server is using one.
 pub fn find(
     paths: &[PathBuf],
     options: &Options,
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Found, Error> {
-    find_beside(paths, None, options, progress, words)
+    find_while_serving(paths, None, options, progress, words)
 }
 
 /// Like [`find`], but a server may be using the data dir `served`.
-pub(super) fn find_beside(
+pub(super) fn find_while_serving(
     paths: &[PathBuf],
     served: Option<&Path>,
     options: &Options,
@@ -121,6 +128,7 @@ pub(super) fn find_beside(
     require_enough_memory(|| build_state(paths, served, options, progress, words))
 }
 
+/// Does the work of [`find_while_serving`], which watches it for allocation failures.
 fn build_state(
     paths: &[PathBuf],
     served: Option<&Path>,
@@ -132,16 +140,17 @@ fn build_state(
     let examiner = Examiner::new(paths, &readings, progress, words).only_for_state();
     let mut examiner =
         if options.only_data_dirs { examiner.in_place() } else { examiner.for_pages() };
-    let (mut examined, recovered) = examiner.find_best_state(options.known())?;
+    let (mut examined, recovered) = examiner.find_best_state(options.user_facts())?;
     let (paths, readings) = examiner.inputs();
-    if let Some(error) = examiner.into_unread() {
+    if let Some(error) = examiner.into_first_error() {
         return Err(error);
     }
+
     if let Some(moment) = options.reading.moment.filter(|_| paths.len() > 1) {
         examined
             .iter()
-            .filter_map(|one| one.opened.as_ref())
-            .try_for_each(|one| at::require_within_newest(one, moment))?;
+            .filter_map(|input| input.opened.as_ref())
+            .try_for_each(|input| at::require_within_newest(input, moment))?;
     }
     let mut running = recovered.answer.members.iter().filter(|member| member.running);
     if let Some(running) = running.find(|member| served != Some(member.path.as_ref())) {
@@ -151,13 +160,15 @@ fn build_state(
         );
         return Err(Error::new(cause).at(running.path.as_ref()).hint(Hint::StopServer));
     }
+
     #[cfg(feature = "kube")]
     let voters = {
-        let all = examined.iter().map(|one| &one.opened).chain([&recovered.built_state]);
-        all.flatten().flat_map(super::known_voters::in_input).collect()
+        let opened_inputs =
+            examined.iter().map(|input| &input.opened).chain([&recovered.built_state]);
+        opened_inputs.flatten().flat_map(super::known_voters::in_input).collect()
     };
-    let checks = sources::checks(&examined, &recovered);
-    let rebuilt = sources::rebuilt(&examined, &recovered);
+    let checks = sources::input_checks(&examined, &recovered);
+    let rebuilt = sources::describe_rebuild(&examined, &recovered);
     let base =
         examined.for_input_mut(recovered.db_input).filter(|_| recovered.built_state.is_none());
     let (mut opened, verification) = match base {
@@ -167,7 +178,9 @@ fn build_state(
     if let Some(opened) = opened.as_mut().filter(|_| !options.only_data_dirs) {
         require_pages(opened, progress)?;
     }
-    // The next data of a node waits in its data dir.
+
+    // No output may be written inside a source. A node's new data is staged in its data dir, so
+    // only `member` counts there.
     let protected = |path: PathBuf| if served == Some(&path) { path.join("member") } else { path };
     let others = options.wal_dirs.iter().chain(&options.reading.unpacking.identities.files);
     Ok(Found {
@@ -182,7 +195,7 @@ fn build_state(
         sources: paths.into_iter().map(protected).chain(others.cloned()).collect(),
         cluster: recovered.cluster,
         members: recovered.members,
-        stored: recovered.voter_evidence,
+        old_membership: recovered.voter_evidence,
         wal_dir: readings.iter().find_map(|reading| reading.wal_dir.clone()),
         name: recovered.name_of_member_with_newest_log,
         distribution: recovered.distribution,
@@ -190,64 +203,82 @@ fn build_state(
 }
 
 impl Found {
-    /// What the state lacks or may lack, by its ledger. Inputs that hold the same writes share one finding.
+    /// Returns the findings about writes that the state lacks or may lack. Inputs that hold the
+    /// same writes share one finding.
     pub fn losses(&self) -> impl Iterator<Item = &Finding> {
         self.answer.findings.iter().filter(|it| is_loss(it))
     }
 
-    /// Set if the state takes the place of a member's db that cannot be used.
+    /// Describes the rebuild, if the state takes the place of a member's db that cannot be used.
     pub fn rebuilt(&self) -> Option<&Rebuilt> {
         self.rebuilt.as_ref()
     }
 
-    /// What to know about the inputs, besides the repairs and the losses of the recovery. Notes ask for no action.
+    /// Returns the findings about the inputs, except for the repairs and the losses of the
+    /// recovery. Notes, which ask for no action, are mostly left out unless `with_notes` is set.
     pub fn warnings(&self, with_notes: bool) -> Vec<Finding> {
         // These only matter to a server on the old files.
-        const OF_OLD_FILES: [Code; 4] =
+        const OLD_FILE_CODES: [Code; 4] =
             [Code::DiskFull, Code::FileOwner, Code::Nospace, Code::SnapshotAhead];
         let Some(recovery) = &self.answer.recovery else { return self.answer.findings.clone() };
-        let is_told = |it: &Finding| {
-            let is_repaired = it.code == Code::WriteNotInDb && it.severity == Severity::Damage;
-            let is_lent = !recovery.logs.is_empty()
-                && self.answer.members.iter().any(|one| one.findings.contains(it))
-                && (LOST_DB.contains(&it.code)
-                    || matches!(it.place, Place::Page { .. } | Place::Element { .. }));
-            let is_left_out =
-                is_loss(it) || (it.code == Code::StrayData && !recovery.is_complete_and_intact());
-            let is_hole = recovery.holes.iter().any(|hole| hole.code == it.code);
+
+        // Whether the recovery reports the finding elsewhere, or it does not apply to the state.
+        let is_covered = |finding: &Finding| {
+            let is_repaired =
+                finding.code == Code::WriteNotInDb && finding.severity == Severity::Damage;
+            let is_about_unused_db = !recovery.logs.is_empty()
+                && self.answer.members.iter().any(|member| member.findings.contains(finding))
+                && (LOST_DB_CODES.contains(&finding.code)
+                    || matches!(finding.place, Place::Page { .. } | Place::Element { .. }));
+            let is_left_out = is_loss(finding)
+                || (finding.code == Code::StrayData && !recovery.is_complete_and_intact());
+            let is_hole = recovery.holes.iter().any(|hole| hole.code == finding.code);
             // The gaps of a salvaged input are either filled or listed among the holes.
-            let is_about_mark =
-                it.code == Code::PartialSalvage || it.code == Code::Redacted && is_hole;
-            is_about_mark
+            let is_about_gaps =
+                finding.code == Code::PartialSalvage || finding.code == Code::Redacted && is_hole;
+            is_about_gaps
                 || is_repaired
-                || is_lent
+                || is_about_unused_db
                 || is_left_out
-                || recovery.repairs.contains(it)
-                || recovery.unsettled.contains(it)
-                || it.code == Code::NoIntactCopy
-                || OF_OLD_FILES.contains(&it.code)
+                || recovery.repairs.contains(finding)
+                || recovery.unsettled.contains(finding)
+                || finding.code == Code::NoIntactCopy
+                || OLD_FILE_CODES.contains(&finding.code)
         };
         // A difference that may be a refused write is only a note, but nothing settles it.
-        let matters = |it: &Finding| {
+        let matters = |finding: &Finding| {
             with_notes
-                || it.severity != Severity::Note
-                || matches!(it.code, Code::WriteNotInDb | Code::ArchiveMoment | Code::Unaccounted)
+                || finding.severity != Severity::Note
+                || matches!(
+                    finding.code,
+                    Code::WriteNotInDb | Code::ArchiveMoment | Code::Unaccounted
+                )
         };
-        let mut warnings: Vec<Finding> =
-            self.answer.findings.iter().filter(|it| matters(it) && !is_told(it)).cloned().collect();
-        let of_inputs = self.answer.members.iter().flat_map(|one| &one.findings);
-        warnings.retain(|it| it.code != Code::BackupChosen);
-        warnings.splice(0..0, of_inputs.filter(|it| it.code == Code::BackupChosen).cloned());
+
+        let mut warnings: Vec<Finding> = self
+            .answer
+            .findings
+            .iter()
+            .filter(|finding| matters(finding) && !is_covered(finding))
+            .cloned()
+            .collect();
+        let input_findings = self.answer.members.iter().flat_map(|member| &member.findings);
+        warnings.retain(|finding| finding.code != Code::BackupChosen);
+        warnings.splice(
+            0..0,
+            input_findings.filter(|finding| finding.code == Code::BackupChosen).cloned(),
+        );
+
         let has_log = self
             .state
             .as_ref()
             .is_some_and(|state| state.located().member.is_some() || state.wal_replay().is_some());
-        let has_joined_logs =
-            recovery.is_joined() && self.answer.members.iter().any(|one| one.last_index.is_some());
+        let has_joined_logs = recovery.is_joined()
+            && self.answer.members.iter().any(|member| member.last_index.is_some());
         if !has_log
             && !has_joined_logs
             && !self.is_at_moment()
-            && !warnings.iter().any(|it| it.code == Code::NoMajority)
+            && !warnings.iter().any(|finding| finding.code == Code::NoMajority)
         {
             let message = format!(
                 "no WAL continues from {}, so any writes that the members accepted later are not recovered",
@@ -258,8 +289,9 @@ impl Found {
         warnings
     }
 
-    /// Whether the state already ends at the moment of the options, as a continuous archive does if it is the only input. Otherwise
-    /// [`Found::at`] or [`Found::before`] finds the revision to restore.
+    /// Whether the state already ends at the moment of the options, as a continuous archive does if
+    /// it is the only input. Otherwise [`Found::at`] or [`Found::before`] finds the revision to
+    /// restore.
     pub fn is_at_moment(&self) -> bool {
         self.state.as_ref().is_some_and(Input::ends_at_moment)
     }
@@ -274,7 +306,8 @@ impl Found {
         })
     }
 
-    /// `cluster` with the revision of the moment, unless it has its own.
+    /// Returns `cluster` with the revision of the requested point in time, unless it has its own
+    /// revision.
     fn cluster_at_moment(
         &self,
         cluster: &Cluster,
@@ -309,14 +342,15 @@ impl Found {
     /// If there is no state to recover, and as [`restore::restore`].
     pub fn data_dirs(&self, cluster: &Cluster, progress: &dyn Progress) -> Result<Restored, Error> {
         let cluster = &self.cluster_at_moment(cluster, progress)?;
-        let (initial_cluster, target, changes) = self.members(cluster)?;
-        let mut options = self.restoring(cluster)?;
+        let (initial_cluster, target, changes) = self.plan_members(cluster)?;
+        let mut options = self.restore_options(cluster)?;
         options.plan.initial_cluster_token = self.token(cluster, &initial_cluster, progress)?;
         (options.plan.initial_cluster, options.plan.target) = (initial_cluster, target);
         self.restore(&options, None, changes, progress)
     }
 
-    /// Creates the data dirs of the nodes that `manifests` describe, and a changed copy of each manifest.
+    /// Creates the data dirs of the nodes that `manifests` describe, and a changed copy of each
+    /// manifest.
     ///
     /// # Errors
     /// If there is no state to recover, and as [`restore_nodes::restore`].
@@ -347,11 +381,13 @@ impl Found {
         restore_nodes::nodes(&self.node_options(cluster, manifests, progress)?.0)
     }
 
-    /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as compacted, for programs
-    /// that restore without a bump of their own. A moment in `options` replaces that of [`find`].
+    /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as
+    /// compacted, for programs that restore without a bump of their own. A moment in `options`
+    /// replaces that of [`find`].
     ///
     /// # Errors
-    /// If there is no state to recover, if [`Options::only_data_dirs`] has left it compressed, and as [`save::save`].
+    /// If there is no state to recover, if [`Options::only_data_dirs`] has left it compressed, and
+    /// as [`save::save`].
     pub fn snapshot(
         &self,
         out: &Path,
@@ -370,35 +406,38 @@ impl Found {
             )
             .into());
         }
-        let order = SaveJob::new(&self.sources(), out, options, progress)?;
+
+        let job = SaveJob::new(&self.sources(), out, options, progress)?;
         let mut reading = options.reading.clone();
         if reading.moment.is_none() {
             reading.moment = self.revision_of_moment(progress)?.map(Moment::Revision);
         }
         let state = &state.at_moment(&reading, progress)?;
-        let origin =
+        let provenance =
             || SnapshotProvenance::of(state, &self.reading, options.packing.created, progress);
         let mut replacement =
-            order.replacement(state, state.raft_identity(&self.reading).map(|it| it.member));
+            job.replacement(state, state.raft_identity(&self.reading).map(|it| it.member));
         if self.reading.moment.is_some() {
             replacement.lower_revision = LowerRevision::Chosen;
         }
+
         if bump == 0 {
-            let mut saved = order
-                .replace(replacement, || order.verify_and_write(state, &origin))
+            let mut saved = job
+                .replace(replacement, || job.verify_and_write(state, &provenance))
                 .map_err(|error| state.replace_with_root_cause(error))?;
             saved.state.rebuilt.clone_from(&self.rebuilt);
             return Ok(saved);
         }
+
         // Clients have seen the newest revision, also if an earlier one is written.
         let revision = crate::recovery::restore::add_revision_bump(recovery.revision, bump)?;
         replacement.bumped_revision = Some(revision);
-        let mut saved = raised(state, revision)
-            .and_then(|raised| {
+        let mut saved = with_bumped_revision(state, revision)
+            .and_then(|bumped| {
                 let created = options.packing.created;
-                let origin =
-                    || SnapshotProvenance::of(&raised, &options.reading, created, progress);
-                order.replace(replacement, || order.verify_and_write(&raised, &origin))
+                let provenance =
+                    || SnapshotProvenance::of(&bumped, &options.reading, created, progress);
+                job.replace(replacement, || job.verify_and_write(&bumped, &provenance))
             })
             .map_err(|error| state.replace_with_root_cause(error))?;
         saved.state.rebuilt.clone_from(&self.rebuilt);
@@ -411,24 +450,27 @@ impl Found {
         })
     }
 
-    /// If k3s or RKE2 manages the cluster, the steps that restore `snapshot` with it. It cannot use data dirs.
+    /// Returns the steps that restore `snapshot` with k3s or RKE2, if one of them manages the
+    /// cluster. They cannot use data dirs.
     pub fn distribution_steps(&self, snapshot: &Path) -> Vec<Step> {
         self.distribution.as_ref().map(|one| one.restore_steps(snapshot)).unwrap_or_default()
     }
 
+    /// Returns the recovered data and its description. Fails if nothing can be recovered.
     pub(super) fn state(&self) -> Result<(&Input, &Recovery), Error> {
-        let none = || {
+        let no_data = || {
             Cause::Option("nothing was written: no data can be recovered from the inputs".into())
                 .into()
         };
-        self.state.as_ref().zip(self.answer.recovery.as_ref()).ok_or_else(none)
+        self.state.as_ref().zip(self.answer.recovery.as_ref()).ok_or_else(no_data)
     }
 
     fn sources(&self) -> Vec<&Path> {
         self.sources.iter().map(PathBuf::as_path).collect()
     }
 
-    /// `id` replaces that of the token. `changes` says how the members differ from the stored ones.
+    /// Writes the state as the data dirs of `options`. `id` replaces the cluster id that results
+    /// from the token. Each of the `changes` to the stored members becomes a warning.
     pub(super) fn restore(
         &self,
         options: &restore::Options,
@@ -443,14 +485,17 @@ impl Found {
             verification: self.verification.as_ref(),
             passed_integrity_checks: Some(&self.checks),
             old_members_with_urls: Some(&self.members),
-            old_membership: Some(&self.stored),
+            old_membership: Some(&self.old_membership),
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
             highest_revision: recovery.highest_revision,
         };
         let mut restored = restore::restore_opened_input(state, &plan, options, &known, progress)
             .map_err(|error| state.replace_with_root_cause(error))?;
+
         restored.entries_replayed = recovery.entries_applied;
-        if recovery.is_joined() && self.answer.members.iter().any(|one| one.last_index.is_some()) {
+        if recovery.is_joined()
+            && self.answer.members.iter().any(|member| member.last_index.is_some())
+        {
             restored.state.applied_entry_count = Some(recovery.entries_applied);
         }
         restored.state.rebuilt.clone_from(&self.rebuilt);
@@ -461,16 +506,17 @@ impl Found {
     }
 }
 
+/// Whether `finding` reports writes that the state lacks or may lack.
 fn is_loss(finding: &Finding) -> bool {
     matches!(finding.code, Code::HeldAlone | Code::Unaccounted)
         && finding.severity == Severity::Warning
 }
 
 /// A copy of `state` at the higher `revision`, which is marked as compacted.
-fn raised(state: &Input, revision: i64) -> Result<Input, Error> {
-    let unchanged = |error| Cause::Option(format!("the revision cannot be raised: {error}").into());
-    let raised = state.patched_copy(
-        &restored::patch_with_bumped_revision(&state.db()?, revision).map_err(unchanged)?,
+fn with_bumped_revision(state: &Input, revision: i64) -> Result<Input, Error> {
+    let to_error = |error| Cause::Option(format!("the revision cannot be raised: {error}").into());
+    let bumped = state.patched_copy(
+        &restored::patch_with_bumped_revision(&state.db()?, revision).map_err(to_error)?,
     )?;
-    Ok(Input::from_source(&state.located().path, raised))
+    Ok(Input::from_source(&state.located().path, bumped))
 }

@@ -1,4 +1,5 @@
-//! Describes the inputs that recovered data was built from: the checks that they passed, and the db that it replaces.
+//! Describes the inputs that recovered data was built from: the checks that they passed, and the db
+//! that it replaces.
 
 use std::path::PathBuf;
 
@@ -11,7 +12,7 @@ use crate::{
 };
 
 /// The checks that ran on the inputs of the recovered data.
-pub(super) fn checks(examined: &[Examined], recovered: &RecoveryOutcome) -> InputChecks {
+pub(super) fn input_checks(examined: &[Examined], recovered: &RecoveryOutcome) -> InputChecks {
     let Some(recovery) = &recovered.answer.recovery else { return InputChecks::default() };
     let mut checks = match from_wal_alone(recovered).or_else(|| base(examined, recovered)) {
         Some(base) if !recovery.is_joined() => InputChecks::performed_on(base, false),
@@ -24,13 +25,17 @@ pub(super) fn checks(examined: &[Examined], recovered: &RecoveryOutcome) -> Inpu
         checks.note_wal_damage(input);
     }
     if examined.len() > 1 {
-        checks.note_comparison_with_other_inputs();
+        checks.note_other_inputs();
     }
     checks
 }
 
-/// Set if one of the members that the recovered data comes from has a db that cannot be used.
-pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Option<Rebuilt> {
+/// Describes the unusable db and the files that replace it, if one of the members that the
+/// recovered data comes from has such a db.
+pub(super) fn describe_rebuild(
+    examined: &[Examined],
+    recovered: &RecoveryOutcome,
+) -> Option<Rebuilt> {
     let recovery = recovered.answer.recovery.as_ref()?;
     let mut used = vec![&recovery.base];
     used.extend(&recovery.logs);
@@ -50,13 +55,14 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Opt
             })
         });
     }
+
     let mut inputs: Vec<&Examined> = examined.iter().collect();
     inputs.retain(|input| used.contains(&&input.facts.path.display().to_string()));
-    let is_lender =
+    let supplies_wal =
         |input: &Examined| recovery.logs.contains(&input.facts.path.display().to_string());
-    inputs.stable_sort_by_key(|input| is_lender(input));
+    inputs.stable_sort_by_key(|input| supplies_wal(input));
     let source = |input: &&Examined| match &input.facts.wal_dir {
-        Some(wal_dir) if is_lender(input) => wal_dir.clone(),
+        Some(wal_dir) if supplies_wal(input) => wal_dir.clone(),
         _ => input.facts.path.clone(),
     };
     let from: Vec<PathBuf> = inputs.iter().map(source).collect();

@@ -33,6 +33,8 @@ pub enum InputCheck {
     OldestAgainstWal,
 }
 
+/// The checks that the input of a restore has passed, and the facts that decide which damage they
+/// would miss.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputChecks {
     performed: BTreeSet<InputCheck>,
@@ -74,6 +76,8 @@ impl InputChecks {
         checks
     }
 
+    /// Records where the values come from, and the snapshot's SHA-256 checksum if that was
+    /// verified.
     fn record_source_and_sha256(&mut self, input: &Opened, skips_sha256: bool) {
         let is_from_wal_alone = input.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
         let db_on_disk = input.db_on_disk();
@@ -102,6 +106,7 @@ impl InputChecks {
         }
     }
 
+    /// Derives the list of checks from how `input` was opened. `sha256` must be set already.
     fn record_performed_checks(&mut self, input: &Opened) {
         self.performed.insert(InputCheck::Structure);
 
@@ -120,8 +125,8 @@ impl InputChecks {
         if is_wal_applied || input.is_continuous_archive() {
             self.performed.insert(InputCheck::WalChecksums);
         }
-        if let Some(records_compared_with_wal) = input.wal_comparison.get() {
-            self.performed.insert(match records_compared_with_wal {
+        if let Some(comparison) = input.wal_comparison.get() {
+            self.performed.insert(match comparison {
                 WalComparison::AllRecords => InputCheck::AgainstWal,
                 WalComparison::RecordsOfRetainedEntries => InputCheck::NewestAgainstWal,
                 WalComparison::RecordsBeforeWalDamage => InputCheck::OldestAgainstWal,
@@ -149,7 +154,7 @@ impl InputChecks {
     }
 
     /// Records that the data was compared with other inputs.
-    pub fn note_comparison_with_other_inputs(&mut self) {
+    pub fn note_other_inputs(&mut self) {
         self.has_other_inputs = true;
     }
 
@@ -159,12 +164,13 @@ impl InputChecks {
 
     /// Lists the checks, and says which damage none of them would notice.
     pub fn describe(&self) -> String {
-        let is_about_snapshot_file = |check: &InputCheck| {
+        let is_snapshot_check = |check: &InputCheck| {
             matches!(check, InputCheck::Sha256 | InputCheck::ChunkChecksums | InputCheck::Structure)
         };
-        let has_no_wal_or_deltas = self.performed.iter().all(is_about_snapshot_file);
-        // Its value differs from the SHA-256 of the whole file, which `save` prints.
-        if has_no_wal_or_deltas && self.sha256.is_some() {
+        let is_snapshot_only = self.performed.iter().all(is_snapshot_check);
+        // The checksum is not shown, because it differs from the SHA-256 of the whole file, which
+        // `save` prints.
+        if is_snapshot_only && self.sha256.is_some() {
             return "etcd's embedded SHA-256 checksum and the structure: every byte is as it was when saved".to_owned();
         }
 
@@ -198,11 +204,13 @@ impl InputChecks {
         }
     }
 
+    /// Returns a sentence about the changed values that the checks would miss, or `None` if they
+    /// cover every value.
     fn undetectable_damage(&self) -> Option<&'static str> {
-        let are_all_values_checked = self.performed.contains(&InputCheck::Sha256)
+        let are_values_checked = self.performed.contains(&InputCheck::Sha256)
             || self.performed.contains(&InputCheck::AgainstWal)
             || self.source == RestoredDataSource::Wal;
-        if are_all_values_checked {
+        if are_values_checked {
             return None;
         }
 

@@ -17,18 +17,19 @@ use crate::{
 };
 
 impl DataDirWriter<'_> {
-    /// Writes and syncs the first db of `unfinished_files`.
-    pub(super) fn write_db_from_compressed_snapshot(
+    /// Writes and syncs the first db of `unfinished_files`. The values are decompressed into it,
+    /// unless the scan of the snapshot has already written them to the right places.
+    pub(super) fn write_from_compressed(
         &self,
         compressed_snapshot: &StillCompressedDb,
-        new_db_contents: &Prepared<'_>,
+        contents: &Prepared<'_>,
         unfinished_files: &mut UnverifiedRestoreFiles,
     ) -> Result<(), Error> {
         let Self { input, progress, .. } = *self;
         let values = input.values();
-        let is_output_the_file_written_during_scan = unfinished_files.reuses_prewritten_file;
+        let reuses_scan_output = unfinished_files.reuses_prewritten_file;
 
-        let remaining_work = new_db_contents
+        let remaining_work = contents
             .write_all_but_key_leaves(
                 unfinished_files,
                 &|record| values.record_with_value(record),
@@ -39,7 +40,7 @@ impl DataDirWriter<'_> {
         let write_error = |error| IoError::at("write", db_path)(error);
 
         let prewritten = compressed_snapshot.leaf_pages_written_during_scan.as_ref();
-        let are_values_in_place = is_output_the_file_written_during_scan
+        let are_values_in_place = reuses_scan_output
             && prewritten.is_some_and(|prewritten| prewritten.matches_layout(&leaf_layout));
         if !are_values_in_place {
             let Some(value_writer) = LeafPageFiller::new(&leaf_layout, db_file) else {
@@ -65,6 +66,7 @@ impl DataDirWriter<'_> {
         })
     }
 
+    /// Checks the written db against the source, while `sync` runs on another thread.
     fn read_back_while_syncing(
         &self,
         db_file: &File,
@@ -72,7 +74,7 @@ impl DataDirWriter<'_> {
         sync: impl FnOnce() -> io::Result<()> + Send,
     ) -> Result<(), Error> {
         let source_db = self.input.db()?;
-        // A share changes the times of the file during the sync.
+        // A network share changes the times of the file during the sync.
         let written_file =
             Source::open_file(db_file, db_path, self.options.reading.access)?.private();
 
@@ -94,23 +96,23 @@ impl DataDirWriter<'_> {
         Ok(())
     }
 
+    /// Whether the db in `bytes` has an intact page tree, and only records that match `source_db`.
     fn is_written_db_intact(&self, bytes: &[u8], source_db: &Db<'_>) -> Result<bool, Error> {
         let Ok(written_db) = Db::from_bytes(bytes, Limits::default()) else { return Ok(false) };
 
-        let (used_pages_if_intact, record_check) = parallel::join(
+        let (used, record_check) = parallel::join(
             || used_pages(&written_db, self.progress),
-            || are_all_written_records_in_source(&written_db, source_db),
+            || records_match_source(&written_db, source_db),
         );
 
-        let are_pages_intact = used_pages_if_intact?.is_some();
+        let are_pages_intact = used?.is_some();
         Ok(are_pages_intact && matches!(record_check, Ok(true)))
     }
 }
 
-fn are_all_written_records_in_source(
-    written_db: &Db<'_>,
-    source_db: &Db<'_>,
-) -> Result<bool, mvcc::Error> {
+/// Whether each record of `written_db`, except that of a revision bump, matches one of `source_db`.
+/// Both are sorted by revision, so one pass over each is enough.
+fn records_match_source(written_db: &Db<'_>, source_db: &Db<'_>) -> Result<bool, mvcc::Error> {
     let source_bucket = Store::new(*source_db).bucket(bucket::KEY)?;
     let written_bucket = Store::new(*written_db).bucket(bucket::KEY)?;
     let mut originals = source_bucket.into_iter().flat_map(|bucket| bucket.items());
@@ -126,11 +128,11 @@ fn are_all_written_records_in_source(
                 continue;
             }
 
-            let same_revision_or_error = originals.find(|original| match original {
+            let found = originals.find(|original| match original {
                 Ok(original) => original.key == written.key,
                 Err(_read_error) => true,
             });
-            let Some(original) = same_revision_or_error.transpose()? else { return Ok(false) };
+            let Some(original) = found.transpose()? else { return Ok(false) };
             if !matches_original_record(&written, &original)? {
                 return Ok(false);
             }
@@ -139,16 +141,15 @@ fn are_all_written_records_in_source(
     Ok(true)
 }
 
-/// Of a value that is still compressed, only the length is known.
+/// Whether both records have the same key and value. Of a value that is still compressed, only the
+/// length can be compared.
 fn matches_original_record(written: &Item<'_>, original: &Item<'_>) -> Result<bool, mvcc::Error> {
     let written = Record::decode(written)?.kv;
     let original = Record::decode(original)?.kv;
 
     let value_matches = match ValueEncoding::Locator.decode(original.value) {
         Value::Bytes(value) => value == written.value,
-        Value::Located(still_compressed_value) => {
-            still_compressed_value.len_bytes() == written.value.len()
-        }
+        Value::Located(locator) => locator.len_bytes() == written.value.len(),
     };
     Ok(value_matches && original.key == written.key)
 }

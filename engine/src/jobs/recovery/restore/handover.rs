@@ -16,14 +16,16 @@ use crate::{
     recovery::voters::OldMembership,
 };
 
-/// What is known about the old cluster before anything is written.
+/// Produces the warnings and the start commands for a new cluster. It collects what is known about
+/// the old cluster before anything is written.
 pub(crate) struct ClusterStartupAdvisor<'h> {
     store: &'h Store<'h>,
     options: &'h restore::Options,
     old_members: Vec<members::Member>,
     old_cluster_id: Option<ClusterId>,
-    /// 0 unless something besides the db shows it.
-    pub highest_revision_of_old_cluster: i64,
+    /// The highest revision that the old cluster is known to have reached, or 0 unless something
+    /// besides the db shows it.
+    pub highest_old_revision: i64,
     quota_bytes: Option<u64>,
     plan_warnings: Vec<Finding>,
     /// If the new cluster has fewer members: the old voters, as `name=url,…`.
@@ -31,10 +33,11 @@ pub(crate) struct ClusterStartupAdvisor<'h> {
 }
 
 impl<'h> ClusterStartupAdvisor<'h> {
-    /// `store` is the state to restore, and comes from `input`.
+    /// Reads the old cluster's members from `store`, which is the state to restore and comes from
+    /// `input`.
     ///
     /// # Errors
-    /// If a page is damaged, or the plan makes one member of several.
+    /// If a page is damaged, or the plan merges several old members into one.
     pub fn new(
         input: &Input,
         reading: &member::Options,
@@ -48,7 +51,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
             .records;
         let restores_all_members = matches!(options.target, Target::All { .. });
         if restores_all_members {
-            refuse_new_member_with_urls_of_several_old_ones(plan, &members_in_db)?;
+            refuse_merged_members(plan, &members_in_db)?;
         }
 
         let (meta, _findings) =
@@ -58,7 +61,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
             None => OldMembership::of_db(members_in_db.clone(), &meta),
         };
         let expected_members = old_membership.default_new_membership();
-        let (dropped_members_warning, initial_cluster_with_all_old_voters) =
+        let (dropped_members_warning, old_initial_cluster) =
             restore::dropped_members(plan, &expected_members).unzip();
 
         let mut plan_warnings = Vec::from_iter(dropped_members_warning);
@@ -71,25 +74,21 @@ impl<'h> ClusterStartupAdvisor<'h> {
             options,
             old_members: known.old_members_with_urls.map_or(members_in_db, <[_]>::to_vec),
             old_cluster_id: input.raft_identity(reading).map(|identity| identity.cluster),
-            highest_revision_of_old_cluster: known.highest_revision.max(highest_archived_revision),
+            highest_old_revision: known.highest_revision.max(highest_archived_revision),
             quota_bytes: known.quota_bytes,
             plan_warnings,
-            old_initial_cluster: initial_cluster_with_all_old_voters,
+            old_initial_cluster,
         })
     }
 
     /// The warnings to read before the new cluster starts.
     pub fn warnings(&self, plan: &Plan, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
-        let data_warnings = warnings(
-            self.store,
-            plan,
-            outcome,
-            self.old_cluster_id,
-            self.highest_revision_of_old_cluster,
-        )?;
+        let data_warnings =
+            warnings(self.store, plan, outcome, self.old_cluster_id, self.highest_old_revision)?;
         Ok(self.plan_warnings.iter().cloned().chain(data_warnings).collect())
     }
 
+    /// Describes the data dirs of `plan`, each with the command that starts its member.
     pub fn data_dirs(&self, plan: &Plan, outcome: &Outcome) -> Vec<DataDir> {
         let start_commands = restore::start_commands(
             plan,
@@ -113,13 +112,15 @@ impl<'h> ClusterStartupAdvisor<'h> {
     }
 }
 
+/// Warns if the owner of the new files does not fit the directory around them or the input's data
+/// dir.
 fn different_owner_warning(input: &Input, plan: &Plan) -> Option<Finding> {
-    let parent_of_new_data_dir = plan.targets().last().map(nearest_existing_ancestor);
-    let mut dirs_to_compare = Vec::from_iter(parent_of_new_data_dir);
+    let output_parent = plan.targets().last().map(nearest_existing_ancestor);
+    let mut dirs_to_compare = Vec::from_iter(output_parent);
 
     let located = input.located();
-    let is_input_a_data_dir = located.member.is_some() && located.path.is_dir();
-    if is_input_a_data_dir {
+    let is_data_dir = located.member.is_some() && located.path.is_dir();
+    if is_data_dir {
         dirs_to_compare.push(&located.path);
     }
 
@@ -150,12 +151,10 @@ pub(crate) fn separate_wal_dir_warning(
     Some(Finding::warning(Code::OldWalDir, Place::File, message))
 }
 
-/// `--initial-cluster` gives all URLs with the same name to one member,
-/// but the nodes of the old members would each start a cluster of their own with its data dir.
-fn refuse_new_member_with_urls_of_several_old_ones(
-    plan: &Plan,
-    old_members: &[members::Member],
-) -> Result<(), Error> {
+/// Fails if a new member has the peer URLs of several old ones. `--initial-cluster` gives all URLs
+/// with the same name to one member, but the nodes of the old members would each start a cluster of
+/// their own with its data dir.
+fn refuse_merged_members(plan: &Plan, old_members: &[members::Member]) -> Result<(), Error> {
     for new_member in &plan.cluster.members {
         // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same
         // URLs.

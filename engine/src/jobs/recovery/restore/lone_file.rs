@@ -15,7 +15,8 @@ use crate::{
     recovery::ledger::is_write,
 };
 
-/// Accepts every input that is more than one file, such as a data dir or a series of backups.
+/// Fails if `input` is a single db file that is behind the WAL beside it, or that has no checksum.
+/// Every input that is more than one file, such as a data dir or a series of backups, passes.
 pub(super) fn refuse_unsafe_file(
     input: &Input,
     options: &Options,
@@ -29,7 +30,7 @@ pub(super) fn refuse_unsafe_file(
     // A file that is no database, or whose given WAL does not fit, has a more useful error.
     input.db()?;
     if StateRead::of(input, &options.reading).db_alone && !options.reading.no_wal {
-        refuse_db_behind_its_wal(&located.path, &options.reading, progress)?;
+        refuse_stale_db(&located.path, &options.reading, progress)?;
     }
     if !options.skip_hash_check {
         require_checksum(input, progress)?;
@@ -37,9 +38,11 @@ pub(super) fn refuse_unsafe_file(
     Ok(())
 }
 
+/// Fails if the WAL beside `db` has, or may have, later writes.
+///
 /// Unlike a read, a restore must not apply that WAL unasked. Other nodes may be restoring a copy of
 /// the db alone, and members that start with different data never converge.
-fn refuse_db_behind_its_wal(
+fn refuse_stale_db(
     db: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
@@ -63,6 +66,8 @@ fn refuse_db_behind_its_wal(
         .hint(Hint::DoctorOrDbAlone))
 }
 
+/// Whether `member` has writes that its db lacks, either in its WAL or in a db that it has received
+/// from the leader.
 fn has_later_writes(member: &Input) -> bool {
     let Some((replay, raft_files)) = member.wal_replay().zip(member.raft_files()) else {
         return false;
@@ -77,8 +82,8 @@ fn has_later_writes(member: &Input) -> bool {
     later_entries.filter_map(|logged| logged.request()).any(|request| is_write(&request))
 }
 
-/// A snapshot that was truncated just before its checksum looks like a db file, and scripts rely on
-/// etcdutl's refusal of both.
+/// Fails if only the structure of `input` can be checked. A snapshot that was truncated just before
+/// its checksum looks like a db file, and scripts rely on etcdutl's refusal of both.
 fn require_checksum(input: &Input, progress: &dyn Progress) -> Result<(), Error> {
     let skips_sha256 = false;
     if InputChecks::performed_on(input, skips_sha256).to_vec() != [InputCheck::Structure] {

@@ -18,6 +18,8 @@ pub(crate) struct ReplacedMember {
 }
 
 impl ReplacedMember {
+    /// Fails if the restore would derive this member's present cluster id again, or if its
+    /// automatic bump stays below this member's revision. The error suggests a token and a bump.
     pub(super) fn refuse_reuse(self, plan: &Plan, outcome: &Outcome) -> Result<(), Error> {
         let higher_revision = self.revision.filter(|revision| *revision > outcome.revision);
         let cause = if plan.derives_id && self.cluster == Some(plan.cluster.id) {

@@ -19,6 +19,7 @@ use crate::{
     recovery::restore::{LaterHistory, Outcome, Plan, Prepared, UnverifiedRestoreFiles, Written},
 };
 
+/// Verifies one input, and writes its data dirs under temporary names.
 pub(super) struct DataDirWriter<'r> {
     pub input: &'r Input,
     pub plan: &'r Plan,
@@ -29,8 +30,9 @@ pub(super) struct DataDirWriter<'r> {
 
 /// A restore whose input has an intact structure.
 pub(super) struct RestoreInProgress<'r> {
-    pub new_db_contents: Prepared<'r>,
-    pub files_unless_dry_run: Option<UnverifiedRestoreFiles>,
+    pub contents: Prepared<'r>,
+    /// The files that were written so far, or `None` in a dry run.
+    pub files: Option<UnverifiedRestoreFiles>,
     pub verification: Verification,
 }
 
@@ -48,7 +50,7 @@ impl StagedDataDirs<'_> {
         }
     }
 
-    /// Call this only after `Input::check`.
+    /// Gives the data dirs their final names. Call this only after `Input::check`.
     pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
         match self {
             Self::DryRun(outcome) => Ok(outcome),
@@ -58,8 +60,8 @@ impl StagedDataDirs<'_> {
 }
 
 impl<'r> DataDirWriter<'r> {
-    /// The bump decides whether the db is copied or rewritten, so it is chosen before the
-    /// verification.
+    /// Returns the plan with its automatic revision bump. The bump decides whether the db is copied
+    /// or rewritten, so it is chosen before the verification.
     pub fn plan_with_automatic_bump(
         &self,
         store: &Store<'_>,
@@ -73,10 +75,12 @@ impl<'r> DataDirWriter<'r> {
         Ok(plan)
     }
 
+    /// Verifies the input, and writes as much as possible at the same time. Nothing has its final
+    /// name afterwards.
     pub fn verify_input_and_start_writing(&self) -> Result<RestoreInProgress<'r>, Error> {
         let copies_db_file = !self.plan.rewrites_db()
             && !self.options.dry_run
-            && self.temp_file_reusable_as_output_db(self.plan).is_none();
+            && self.reusable_temp_file(self.plan).is_none();
 
         if copies_db_file {
             self.copy_while_verifying()
@@ -85,13 +89,15 @@ impl<'r> DataDirWriter<'r> {
         }
     }
 
+    /// Completes the data dirs under their temporary names. In a dry run, which has no `files`, it
+    /// only computes the outcome and checks the free space.
     pub fn finish_data_dirs<'p>(
         &self,
-        new_db_contents: &'p Prepared<'_>,
-        files_unless_dry_run: Option<UnverifiedRestoreFiles>,
+        contents: &'p Prepared<'_>,
+        files: Option<UnverifiedRestoreFiles>,
     ) -> Result<StagedDataDirs<'p>, Error> {
-        let Some(mut files) = files_unless_dry_run else {
-            let outcome = new_db_contents.outcome(self.progress).map_err(restore_error)?;
+        let Some(mut files) = files else {
+            let outcome = contents.outcome(self.progress).map_err(restore_error)?;
             let required_space = Planned { space: outcome.space.clone(), ..Planned::default() };
             if !self.options.is_for_other_machine {
                 required_space.check()?;
@@ -100,16 +106,13 @@ impl<'r> DataDirWriter<'r> {
         };
 
         if let Some(compressed_snapshot) = self.input.still_compressed_db() {
-            self.write_db_from_compressed_snapshot(
-                compressed_snapshot,
-                new_db_contents,
-                &mut files,
-            )?;
+            self.write_from_compressed(compressed_snapshot, contents, &mut files)?;
         }
-        Ok(StagedDataDirs::Written(new_db_contents.finish(files, self.progress)?))
+        Ok(StagedDataDirs::Written(contents.finish(files, self.progress)?))
     }
 
-    /// A copy does not follow the pages, so it can begin before anything is verified.
+    /// Copies the db file while it is verified. A copy does not follow the pages, so it can begin
+    /// before anything is verified. If a repaired page calls for a rewrite, the copy is discarded.
     fn copy_while_verifying(&self) -> Result<RestoreInProgress<'r>, Error> {
         let keep_all_records = None;
         let draft = self
@@ -118,9 +121,7 @@ impl<'r> DataDirWriter<'r> {
 
         let copy = |progress: &dyn Progress| draft.write_unverified_files(progress);
         let verify = || {
-            let without_collecting_obsolete_records = None;
-            let verification =
-                self.verify(&self.image_to_verify(), without_collecting_obsolete_records)?;
+            let verification = self.verify(&self.image_to_verify())?;
             draft.set_used_pages(verification.used_pages.clone());
             Ok((verification, self.plan_with_final_ids()?))
         };
@@ -129,14 +130,15 @@ impl<'r> DataDirWriter<'r> {
             drop((files, draft));
             return self.verify_structure_then_write();
         }
-        let files_unless_dry_run = Some(files?);
+        let files = Some(files?);
 
         // The copy has none of the ids yet. They are in the patch and in the raft files.
-        let new_db_contents = draft.with_final_ids(plan, self.progress).map_err(restore_error)?;
-        Ok(RestoreInProgress { new_db_contents, files_unless_dry_run, verification })
+        let contents = draft.with_final_ids(plan, self.progress).map_err(restore_error)?;
+        Ok(RestoreInProgress { contents, files, verification })
     }
 
-    /// Call this after the verification, which has checked the pages and left them in memory.
+    /// Returns the plan with the ids that are derived from the data, if it needs them. Call this
+    /// after the verification, which has checked the pages and left them in memory.
     fn plan_with_final_ids(&self) -> Result<Plan, Error> {
         if !self.plan.derives_id {
             return Ok(self.plan.clone());
@@ -145,72 +147,62 @@ impl<'r> DataDirWriter<'r> {
         self.plan.with_derived_ids(&Store::new(self.input.db()?), status).map_err(restore_error)
     }
 
-    /// Choosing records needs intact pages. All cores check them first, so that the disk can begin
-    /// early; the checksum, which cannot use a second core, runs beside the writing.
+    /// Verifies the pages and records, and then writes the db, because choosing records needs
+    /// intact pages. All cores check them first, so that the disk can begin early; the checksum,
+    /// which cannot use a second core, runs beside the writing.
     fn verify_structure_then_write(&self) -> Result<RestoreInProgress<'r>, Error> {
         let image = self.image_to_verify();
         let has_checksum = matches!(image.trailer(), Trailer::Present(_));
         // Without a rewrite, the unpacked input may become the output and lose its checksum.
-        let does_input_stay_unmodified = self.plan.rewrites_db();
-        let verifies_checksum_while_writing =
-            has_checksum && self.earlier_verification.is_none() && does_input_stay_unmodified;
-        let prefer_full_verification_error = |error| {
-            if verifies_checksum_while_writing {
-                self.prefer_verification_error(&image, error)
-            } else {
-                error
-            }
+        let keeps_input = self.plan.rewrites_db();
+        let defers_checksum = has_checksum && self.earlier_verification.is_none() && keeps_input;
+        let explain_error = |error| {
+            if defers_checksum { self.prefer_verification_error(&image, error) } else { error }
         };
 
-        let first_pass_image =
-            if verifies_checksum_while_writing { image.skipping_checksum() } else { image };
-        let obsolete_record_collector = self.obsolete_record_collector_for_scan();
+        let first_pass_image = if defers_checksum { image.skipping_checksum() } else { image };
+        let obsolete_record_collector = self.new_obsolete_set();
         let verification = self
-            .verify(&first_pass_image, obsolete_record_collector.as_ref())
-            .map_err(prefer_full_verification_error)?;
+            .verify_and_collect(&first_pass_image, obsolete_record_collector.as_ref())
+            .map_err(explain_error)?;
 
-        let records_to_keep = obsolete_record_collector.and_then(|obsolete| {
-            self.try_select_live_records_without_rescan(obsolete, &verification)
-        });
-        let new_db_contents = self
+        let records_to_keep = obsolete_record_collector
+            .and_then(|obsolete| self.select_live_records(obsolete, &verification));
+        let contents = self
             .plan_with_final_ids()
             .and_then(|mut plan| {
                 plan.contents.compact |=
                     plan.is_copy() && needs_rewrite_after_repair(&verification);
                 self.prepare_contents(plan, records_to_keep)
             })
-            .map_err(prefer_full_verification_error)?;
-        let used_pages_for_new_freelist = verification.used_pages.clone();
-        new_db_contents.set_used_pages(used_pages_for_new_freelist);
+            .map_err(explain_error)?;
+        // The new freelist is derived from the used pages.
+        contents.set_used_pages(verification.used_pages.clone());
 
         let write = |progress: &dyn Progress| {
-            (!self.options.dry_run).then(|| new_db_contents.write_unverified_files(progress))
+            (!self.options.dry_run).then(|| contents.write_unverified_files(progress))
         };
         let verify_checksum = || {
-            if verifies_checksum_while_writing && !has_right_digest(&image, self.progress)? {
+            if defers_checksum && !has_right_digest(&image, self.progress)? {
                 // If a full verification now finds no damage, the input has changed meanwhile.
                 let input_changed_error = rewrite::Error::Changed.into();
-                return Err(prefer_full_verification_error(input_changed_error));
+                return Err(explain_error(input_changed_error));
             }
             Ok(())
         };
         let (files, ()) = write_while_verifying(self.progress, write, verify_checksum)?;
 
-        Ok(RestoreInProgress {
-            new_db_contents,
-            files_unless_dry_run: files.transpose()?,
-            verification,
-        })
+        Ok(RestoreInProgress { contents, files: files.transpose()?, verification })
     }
 
-    /// Only the whole verification describes all damage.
+    /// Returns the error of a full verification of `image`, or else `error`. Only the full
+    /// verification describes all damage.
     fn prefer_verification_error(&self, image: &Image<'_>, error: Error) -> Error {
-        let without_collecting_obsolete_records = None;
-        self.verify(image, without_collecting_obsolete_records).err().unwrap_or(error)
+        self.verify(image).err().unwrap_or(error)
     }
 
     /// Returns a set for the verification to fill, if the restore drops nothing but the history.
-    fn obsolete_record_collector_for_scan(&self) -> Option<NonCurrentRecordSet> {
+    fn new_obsolete_set(&self) -> Option<NonCurrentRecordSet> {
         let filters_keys_or_revisions = self.plan.filters_keys_or_revisions();
         let drops_only_history = !filters_keys_or_revisions && self.plan.drops_history();
         let is_scan_already_done = self.earlier_verification.is_some();
@@ -222,8 +214,9 @@ impl<'r> DataDirWriter<'r> {
         Some(NonCurrentRecordSet::new(&db))
     }
 
+    /// Selects the current records from what the verification has collected, without another scan.
     /// Returns `None` if a lease may be missing, because only another scan lists all of its keys.
-    fn try_select_live_records_without_rescan(
+    fn select_live_records(
         &self,
         obsolete: NonCurrentRecordSet,
         verification: &Verification,
@@ -231,9 +224,8 @@ impl<'r> DataDirWriter<'r> {
         let has_finding =
             |code: Code| verification.findings.iter().any(|finding| finding.code == code);
         let are_findings_truncated = has_finding(Code::MoreFindings);
-        let must_scan_for_keys_of_missing_leases =
-            has_finding(Code::LeaseMissing) || are_findings_truncated;
-        if must_scan_for_keys_of_missing_leases {
+        let may_lack_leases = has_finding(Code::LeaseMissing) || are_findings_truncated;
+        if may_lack_leases {
             return None;
         }
 
@@ -243,7 +235,13 @@ impl<'r> DataDirWriter<'r> {
         Cut::from_verification(&key_space, obsolete, live_key_count)
     }
 
-    fn verify(
+    fn verify(&self, image: &Image<'_>) -> Result<Verification, Error> {
+        self.verify_and_collect(image, None)
+    }
+
+    /// Verifies `image`, unless an earlier verification can be used. The scan also fills
+    /// `obsolete_record_collector` with the records that are not current.
+    fn verify_and_collect(
         &self,
         image: &Image<'_>,
         obsolete_record_collector: Option<&NonCurrentRecordSet>,
@@ -254,38 +252,37 @@ impl<'r> DataDirWriter<'r> {
             return Ok(verification.clone());
         }
 
-        let scratch_file =
-            if self.options.dry_run { None } else { self.scratch_file_on_output_disk() };
+        let scratch_file = if self.options.dry_run { None } else { self.output_scratch_file() };
         let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete_record_collector };
         verified_with(self.input, image, storage, self.progress)
     }
 
-    fn scratch_file_on_output_disk(&self) -> Option<File> {
+    fn output_scratch_file(&self) -> Option<File> {
         let output_dir = self.plan.targets().last()?;
         scratch(Some(output_dir))
     }
 
+    /// Determines the content of the output files. `records_to_keep` is the selection of records,
+    /// if that is known already.
     fn prepare_contents(
         &self,
         plan: Plan,
         records_to_keep: Option<Cut<'r>>,
     ) -> Result<Prepared<'r>, Error> {
-        let reusable_file = self.temp_file_reusable_as_output_db(&plan);
+        let reusable_file = self.reusable_temp_file(&plan);
         match Prepared::with_record_selection(
             plan,
             &self.input.db()?,
             records_to_keep,
             self.progress,
         ) {
-            Ok(new_db_contents) => {
-                Ok(new_db_contents.reusing_file_as_db_of_first_member(reusable_file))
-            }
+            Ok(contents) => Ok(contents.reusing_file_as_db_of_first_member(reusable_file)),
             Err(error) => Err(restore_error(error).with_message_prefix("nothing was written")),
         }
     }
 
     /// The file that reading the input has left, if it can become the first db.
-    fn temp_file_reusable_as_output_db(&self, plan: &Plan) -> Option<&'r File> {
+    fn reusable_temp_file(&self, plan: &Plan) -> Option<&'r File> {
         match self.input.still_compressed_db() {
             Some(compressed_snapshot) => {
                 let partly_written_output =
@@ -297,7 +294,8 @@ impl<'r> DataDirWriter<'r> {
         }
     }
 
-    /// The caller can waive the checksum, but not the structural checks.
+    /// Returns the input's image, without its checksum if the caller has waived that check. The
+    /// structural checks cannot be waived.
     fn image_to_verify(&self) -> Image<'_> {
         let hashes_from_unpacking = self.input.unpacked().map(|unpacked| &unpacked.hashed_prefix);
         let image = self.input.image().with_hashed_prefix(hashes_from_unpacking);
@@ -305,8 +303,9 @@ impl<'r> DataDirWriter<'r> {
     }
 }
 
-/// A data dir has no checksum, so a copy of a repaired page would count as damage there. The page stays only if it must
-/// explain a gap in later snapshots.
+/// Whether the db must be rewritten to get rid of a repaired page. A data dir has no checksum, so a
+/// copy of that page would count as damage there. The page stays only if it must explain a gap in
+/// later snapshots.
 fn needs_rewrite_after_repair(verification: &Verification) -> bool {
     verification.repair_findings().next().is_some() && !verification.has_gap_from_repair()
 }

@@ -1,7 +1,8 @@
 //! Continues an earlier recovery whose cluster has lost its db before its first backup.
 //!
-//! The new log continues a state that no backup has. But the data that was set aside then gives that state again, with the other
-//! inputs. The new cluster id proves that it is the same, or else the revisions in the log do.
+//! The cluster's WAL continues a state that no backup has. That state can be built again from the
+//! data that the recovery set aside and from the other inputs. The cluster id proves that it is the
+//! same state, or else the revisions in the WAL do.
 
 use std::{
     cmp::Reverse,
@@ -11,7 +12,7 @@ use std::{
 
 use super::{
     Examiner, Preference, Slot, UserStatedFacts, WithSiblings,
-    attempts::{Attempt, is_whole, recovery},
+    attempts::{Attempt, is_complete, recovery},
 };
 use crate::{
     base::collections::StableSort,
@@ -27,60 +28,64 @@ use crate::{
 };
 
 /// Maximum number of states to build. Each old dir may need the ones before it.
-const MOST_STATES: usize = 16;
+const MAX_STATES: usize = 16;
 
-/// What one step back in time hands to the next.
+/// What the repetition of one recovery passes on to that of the recovery before it.
 #[derive(Default)]
-pub(super) struct Search {
+pub(super) struct EarlierSearch {
     /// The dirs that were set aside even earlier, the newest first.
     older: Vec<PathBuf>,
     /// Number of states that were built so far.
-    states: usize,
+    states_built: usize,
     /// The clusters that came after the wanted state. Empty for the caller's own inputs.
-    pub later: Vec<Option<ClusterId>>,
+    pub later_clusters: Vec<Option<ClusterId>>,
 }
 
-/// The state that a restored log may continue.
-pub(super) struct Rebuilt {
+/// The result of repeating an earlier recovery, which the WAL of a restored cluster may continue.
+pub(super) struct EarlierState {
     state: Opened,
-    /// The damaged backups and the copies that it does not account for. The restored log may.
-    later: Vec<UnchosenBackupFile>,
+    /// The damaged backups and the copies that it does not account for. The restored WAL may
+    /// account for them.
+    later_files: Vec<UnchosenBackupFile>,
     pub source: RestoreSource,
-    /// What the caller gave.
+    /// The paths that the caller gave.
     pub paths: Vec<GivenPath>,
 }
 
-impl Rebuilt {
-    /// Checks this state, the result of repeating an earlier recovery, as if it were a backup at `path`, so that it can be an
-    /// input of the current recovery. The returned `siblings` are the files that may have later writes, which still have to be
-    /// checked. `diagnoses` says whether to do the extra work that only a diagnosis needs, such as dating the revisions.
-    pub fn examined(
+impl EarlierState {
+    /// Checks this state, the result of repeating an earlier recovery, as if it were a backup at
+    /// `path`, so that it can be an input of the current recovery. The returned `siblings` are the
+    /// files that may have later writes, which still have to be checked. `is_diagnosis` says
+    /// whether to do the extra work that only a diagnosis needs, such as dating the revisions.
+    pub fn examine(
         &self,
         path: &Path,
         reading: &Options,
-        diagnoses: bool,
+        is_diagnosis: bool,
         progress: &dyn Progress,
     ) -> Result<WithSiblings, Error> {
         let backup = self
             .state
             .clone_in_memory_as_backup_at(path)
             .map_err(|error| explain_open_error(path, error))?;
-        let examined = Examined::verify_and_diagnose(path, backup, reading, diagnoses, progress)?;
-        Ok(WithSiblings { examined, siblings: self.later.clone(), salvaged: Vec::new() })
+        let examined =
+            Examined::verify_and_diagnose(path, backup, reading, is_diagnosis, progress)?;
+        Ok(WithSiblings { examined, siblings: self.later_files.clone(), salvaged: Vec::new() })
     }
 }
 
-/// The members in `attempt` whose WAL begins with a snapshot restore and has no db to continue: every member of that cluster has lost its
-/// db, and the recovered state is no later backup from the same raft log.
+/// The members in `attempt` whose WAL begins with a snapshot restore and has no db to continue:
+/// every member of that cluster has lost its db, and the recovered state is no later backup from
+/// the same raft log.
 ///
-/// Dirs that lie inside other inputs come last, and otherwise the most recently written comes first. Of consecutive members of one cluster,
-/// only the first is kept.
-pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
+/// Dirs that lie inside other inputs come last, and otherwise the most recently written comes
+/// first. Of consecutive members of one cluster, only the first is kept.
+pub(super) fn restored_without_db(attempt: &Attempt) -> Vec<&Examined> {
     let (examined, _) = attempt;
     let ledger_lines = || {
         recovery(attempt).into_iter().filter(|it| !it.is_restored_log()).flat_map(|it| &it.ledger)
     };
-    let lacks_base = |(input_index, member): &(InputIndex, &Examined)| {
+    let has_no_db = |(input_index, member): &(InputIndex, &Examined)| {
         !member.facts.is_backup_file
             && member.facts.log.as_ref().is_some_and(|log| log.restored.is_some())
             && !examined
@@ -92,8 +97,9 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
                     && line.shares_raft_log_with_recovered_data()
             })
     };
+
     let mut members =
-        Vec::from_iter(examined.with_input_indexes().filter(lacks_base).map(|(_, member)| member));
+        Vec::from_iter(examined.with_input_indexes().filter(has_no_db).map(|(_, member)| member));
     members.stable_sort_by_key(|member| {
         (
             examined.iter().filter(|it| member.facts.path.starts_with(&it.facts.path)).count(),
@@ -104,9 +110,9 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
     members
 }
 
-/// Whether `attempt` has applied the WAL of a restored cluster to a backup, and that is proven to be the right backup. No
-/// difference between the inputs may remain `unsettled`. And the `ledger`, which says for each file whether the state has its
-/// writes, must have a definite answer for each of the applied WALs (`logs`).
+/// Whether `attempt` has applied the WAL of a restored cluster to a backup, and that is proven to
+/// be the right backup. No difference between the inputs may remain `unsettled`. And the ledger
+/// must have a definite answer for each of the applied WALs (`logs`).
 pub(super) fn is_confirmed(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|state| {
         state.is_restored_log()
@@ -119,7 +125,8 @@ pub(super) fn is_confirmed(attempt: &Attempt) -> bool {
 }
 
 impl Slot {
-    /// A copy of this input for another attempt. It keeps the listing of its folder, but no result of an examination.
+    /// A copy of this input for another attempt. It keeps the listing of its folder, but no result
+    /// of an examination.
     fn fresh_copy(&self) -> Self {
         Self {
             folder: self.folder.clone(),
@@ -130,43 +137,48 @@ impl Slot {
 }
 
 impl Examiner<'_> {
-    /// Handles a cluster that an earlier recovery created, and that lost its dbs before its first backup. It repeats that recovery, from
-    /// each old member dir in turn and at last from none, and applies the cluster's WAL to the result.
+    /// Handles a cluster that an earlier recovery created, and that lost its dbs before its first
+    /// backup. It repeats that recovery, from each old member dir in turn and at last from none,
+    /// and applies the cluster's WAL to the result.
     ///
-    /// Returns the first attempt that the cluster id or the revisions in the WAL prove right. Otherwise it returns the first unproven one
-    /// whose base the user has named as an input, or `None`, so that the `first` attempt stands.
+    /// Returns the first attempt that the cluster id or the revisions in the WAL prove right.
+    /// Otherwise it returns the first unproven one whose base the user has named as an input, or
+    /// `None`, so that the `first` attempt stands.
     ///
-    /// The base is the data that the WAL is applied to. `user_settings` has what only the user can state, such as the quota and
-    /// the revision bump of a restore.
-    pub(super) fn after_earlier_recovery(
+    /// The base is the data that the WAL is applied to.
+    pub(super) fn try_earlier_recovery(
         &mut self,
         first: &Attempt,
-        user_settings: UserStatedFacts,
+        user_facts: UserStatedFacts,
     ) -> Result<Option<Attempt>, Error> {
-        // This function is recursive. Only the outermost call resets the count that limits the search.
-        if self.search.later.is_empty() {
-            self.search.states = 0;
+        // This function is recursive. Only the outermost call resets the count that limits the
+        // search.
+        if self.search.later_clusters.is_empty() {
+            self.search.states_built = 0;
         }
+
         let mut unproven = None;
-        for member in restored_members_without_db(first) {
+        for member in restored_without_db(first) {
             let dirs = self.old_dirs(first, member)?;
-            if !self.unreadable_inputs().is_empty() || (dirs.is_empty() && is_whole(first)) {
+            if !self.unreadable_inputs().is_empty() || (dirs.is_empty() && is_complete(first)) {
                 break;
             }
             for older in (0..=dirs.len()).filter_map(|start| dirs.get(start..)) {
                 let Some((path, rebuilt)) =
-                    self.repeat_earlier_recovery(first, member, older, user_settings)?
+                    self.repeat_earlier_recovery(first, member, older, user_facts)?
                 else {
                     continue;
                 };
                 let is_proven = rebuilt.source.is_proven;
-                // By stating a bump, the user vouches for the base. That only holds for a base that the user has named.
+                // By stating a bump, the user vouches for the base. That only holds for a base that
+                // the user has named.
                 let is_named = self.is_input(&path);
                 let restored_with_bump =
-                    if is_proven || is_named { user_settings.restored_with_bump } else { None };
-                if !is_proven && is_whole(first) && user_settings.restored_with_bump.is_none() {
+                    if is_proven || is_named { user_facts.restored_with_bump } else { None };
+                if !is_proven && is_complete(first) && user_facts.restored_with_bump.is_none() {
                     continue;
                 }
+
                 let slot =
                     Slot { rebuilt: Some(Rc::new(rebuilt)), ..Slot::new(path, self.reading()) };
                 let slots = self
@@ -177,14 +189,15 @@ impl Examiner<'_> {
                 let mut examiner = Self {
                     slots,
                     launch: self.launch.clone(),
-                    search: Search::default(),
+                    search: EarlierSearch::default(),
                     redacted_copies: Vec::new(),
                     ..*self
                 };
-                let next = examiner.recovered_with(
+                let next = examiner.recover_with(
                     Preference::Present,
-                    UserStatedFacts { restored_with_bump, ..user_settings },
+                    UserStatedFacts { restored_with_bump, ..user_facts },
                 )?;
+
                 if is_proven || is_confirmed(&next) {
                     return Ok(Some(next));
                 }
@@ -197,7 +210,8 @@ impl Examiner<'_> {
         Ok(unproven)
     }
 
-    /// The options for opening a further file: those of the first input, without the ones about its WAL.
+    /// The options for opening a further file: those of the first input, without the ones about its
+    /// WAL.
     pub(super) fn reading(&self) -> Options {
         self.slots
             .first()
@@ -225,9 +239,10 @@ impl Examiner<'_> {
             .map(|(slot, _)| slot)
     }
 
-    /// The old member dirs that were moved aside inside the data dirs of the cluster of `member`. They may be the inputs of the
-    /// recovery that created this cluster. They are sorted by descending name, which puts the newest timestamp first. When a
-    /// chain of recoveries is traced back, the still older dirs that the previous step found (`search.older`) follow them.
+    /// The old member dirs that were moved aside inside the data dirs of the cluster of `member`.
+    /// They may be the inputs of the recovery that created this cluster. They are sorted by
+    /// descending name, which puts the newest timestamp first. When a chain of recoveries is traced
+    /// back, the still older dirs that the previous step found (`search.older`) follow them.
     fn old_dirs(&self, (examined, _): &Attempt, member: &Examined) -> Result<Vec<PathBuf>, Error> {
         let mut dirs = Vec::new();
         for opened in examined
@@ -244,7 +259,8 @@ impl Examiner<'_> {
                     .map(|it| it.path),
             );
         }
-        // `--apply` stages the next data there.
+
+        // This is the staging dir of a node, which holds new data and not old data.
         dirs.retain(|dir| {
             !dir.file_name()
                 .is_some_and(|name| name.as_encoded_bytes().starts_with(b"etcdsnap-new"))
@@ -254,18 +270,20 @@ impl Examiner<'_> {
         Ok(dirs)
     }
 
-    /// Repeats the recovery that created the cluster of `member`. Its inputs are those of the `first` attempt that do not belong to that
-    /// cluster, and the first of the `older` member dirs. Returns the resulting state, with the path of the input in which it ends.
+    /// Repeats the recovery that created the cluster of `member`. Its inputs are those of the
+    /// `first` attempt that do not belong to that cluster, and the first of the `older` member
+    /// dirs. Returns the resulting state, with the path of the input in which it ends.
     ///
-    /// Returns `None` if there is no such state, a server is running on its files, or the search has built too many states. Unless the
-    /// cluster id of `member` proves the state right, it must also be undamaged, and a data dir must be among its inputs.
+    /// Returns `None` if there is no such state, a server is running on its files, or the search
+    /// has built too many states. Unless the cluster id of `member` proves the state right, it must
+    /// also be undamaged, and a data dir must be among its inputs.
     fn repeat_earlier_recovery(
         &mut self,
         first: &Attempt,
         member: &Examined,
         older: &[PathBuf],
-        user_settings: UserStatedFacts,
-    ) -> Result<Option<(PathBuf, Rebuilt)>, Error> {
+        user_facts: UserStatedFacts,
+    ) -> Result<Option<(PathBuf, EarlierState)>, Error> {
         let present_paths = Vec::from_iter(
             self.inputs_of_cluster(first, member.facts.cluster).map(|slot| slot.path.as_path()),
         );
@@ -279,16 +297,24 @@ impl Examiner<'_> {
             ..slot.fresh_copy()
         }));
         let old_dir = older.first().filter(|dir| !self.is_input(dir));
-        // The caller appends the rebuilt state to the inputs of the present cluster, so this will be its index.
+        // The caller appends the rebuilt state to the inputs of the present cluster, so this will
+        // be its index.
         let rebuilt_input = InputIndex::new(present_paths.len());
         slots.extend(old_dir.map(|dir| Slot::new(dir.clone(), self.reading())));
-        if slots.is_empty() || self.search.states >= MOST_STATES {
+        if slots.is_empty() || self.search.states_built >= MAX_STATES {
             return Ok(None);
         }
-        let search = Search {
+
+        let search = EarlierSearch {
             older: older.iter().skip(1).cloned().collect(),
-            states: self.search.states + 1,
-            later: self.search.later.iter().copied().chain([member.facts.cluster]).collect(),
+            states_built: self.search.states_built + 1,
+            later_clusters: self
+                .search
+                .later_clusters
+                .iter()
+                .copied()
+                .chain([member.facts.cluster])
+                .collect(),
         };
         let mut examiner = Self {
             slots,
@@ -296,13 +322,14 @@ impl Examiner<'_> {
             ..Self::new(&[], &[], self.progress, &crate::jobs::PlainWords).only_for_state()
         };
         let attempt =
-            examiner.find_best_state(UserStatedFacts { restored_with_bump: None, ..user_settings });
-        self.search.states = examiner.search.states;
+            examiner.find_best_state(UserStatedFacts { restored_with_bump: None, ..user_facts });
+        self.search.states_built = examiner.search.states_built;
         self.progress.go_on()?;
-        // The first attempt has said what is wrong with the caller's inputs.
+
+        // The first attempt has already reported what is wrong with the caller's inputs.
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
-        let mut later = std::mem::take(&mut recovered.unselected_backups);
-        later.retain(|sibling| {
+        let mut later_files = std::mem::take(&mut recovered.unselected_backups);
+        later_files.retain(|sibling| {
             matches!(
                 sibling.why_not_chosen,
                 WhyNotChosen::Unusable(_) | WhyNotChosen::PossiblyNewerThanChosen
@@ -315,8 +342,10 @@ impl Examiner<'_> {
         let (Some(state), Some(recovery)) = (state, &recovered.answer.recovery) else {
             return Ok(None);
         };
-        // This is `Some` if the cluster id of `member` shows that its cluster was created from this state.
-        let proof = founding::proof(member, (&state, &recovered), self.progress)?;
+
+        // This is `Some` if the cluster id of `member` shows that its cluster was created from this
+        // state.
+        let proof = founding::prove_origin(member, (&state, &recovered), self.progress)?;
         let has_data_dir = examined.iter().any(|input| !input.facts.is_backup_file);
         let is_undamaged = recovery.unsettled.is_empty() && recovery.holes.is_empty();
         if examined.iter().any(|input| input.facts.running)
@@ -324,16 +353,16 @@ impl Examiner<'_> {
         {
             return Ok(None);
         }
-        // Files with writes that this state may lack can be from after the recovery. They leave its ledger, and are checked again once the
-        // WAL of `member` is applied.
-        // The ledger has a line for each file, which `is_open` if the state may lack one of its writes.
+
+        // Files with writes that this state may lack can be from after the recovery. They leave its
+        // ledger, and are checked again once the WAL of `member` is applied.
         let mut ledger = recovery.ledger.clone();
-        later.retain(|it| {
+        later_files.retain(|it| {
             ledger
                 .iter()
                 .any(|line| line.is_possible_loss() && it.entry.path == Path::new(&line.path))
         });
-        ledger.retain(|line| later.iter().all(|it| it.entry.path != Path::new(&line.path)));
+        ledger.retain(|line| later_files.iter().all(|it| it.entry.path != Path::new(&line.path)));
         for line in &mut ledger {
             line.move_to_recovered_cluster(rebuilt_input);
             if line.is_possible_loss()
@@ -343,6 +372,7 @@ impl Examiner<'_> {
                 line.excuse_by_earlier_recovery();
             }
         }
+
         let source = RestoreSource {
             is_proven: proof.is_some(),
             bump: proof.and_then(|it| it.bump),
@@ -350,6 +380,9 @@ impl Examiner<'_> {
             highest_revision: recovery.highest_revision,
         };
         let path = recovery.logs.last().unwrap_or(&recovery.base).into();
-        Ok(Some((path, Rebuilt { state, later, source, paths: self.given_paths(&first.0) })))
+        Ok(Some((
+            path,
+            EarlierState { state, later_files, source, paths: self.given_paths(&first.0) },
+        )))
     }
 }

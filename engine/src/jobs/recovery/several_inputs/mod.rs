@@ -1,7 +1,10 @@
-//! Examines several inputs, and compares them only while their files hold still.
+//! Examines and compares several inputs, and starts again if their files change meanwhile.
 //!
-//! `attempts` decides what to take from their folders, and `earlier` builds the state that an earlier recovery began with.
-//! `redacted` keeps redacted copies out.
+//! `attempts` decides what to take from their folders, and `earlier` builds the state that an
+//! earlier recovery began with. `redacted` keeps redacted copies out.
+//!
+//! A *state* is the data that a recovery would write. Its *ledger* has a line for each db, WAL or
+//! other file, which says whether the state has that file's writes.
 
 mod attempts;
 mod earlier;
@@ -15,7 +18,7 @@ use std::{
 
 use self::{
     attempts::Attempt,
-    earlier::{Rebuilt, Search},
+    earlier::{EarlierSearch, EarlierState},
 };
 use super::backup_folder::{BackupFolder, Preference, WithSiblings, with_newest_backup};
 use crate::{
@@ -38,32 +41,35 @@ use crate::{
     recovery::ledger::{LossCheckOutcome, UnchosenBackupFile},
 };
 
-/// What no file shows.
+/// The facts about the cluster that no file shows, and that only the user can state.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct UserStatedFacts {
+    /// The revision bump of the restore that began the members' WALs.
     pub restored_with_bump: Option<u64>,
     pub quota_bytes: Option<u64>,
-    /// Whether holes are acceptable.
+    /// Whether the newest state is wanted even if some of its records are missing.
     pub salvage: bool,
 }
 
-/// One path, and what is known about it so far.
+/// One input: its path, and what is known about it so far.
 struct Slot {
     path: PathBuf,
     reading: Options,
     /// Why it cannot be read.
     refused: Option<Error>,
+    /// Its backups, if it has turned out to be a folder of them.
     folder: Option<BackupFolder>,
     /// The caller's path in which this one was found.
     found_in: Option<PathBuf>,
-    /// A state that takes the place of the files.
-    rebuilt: Option<Rc<Rebuilt>>,
+    /// The result of repeating an earlier recovery, which is examined instead of the files.
+    rebuilt: Option<Rc<EarlierState>>,
     /// The other files of the folder from which the last examination took a backup.
     siblings: Vec<UnchosenBackupFile>,
 }
 
 impl Slot {
-    /// An input at `path` that has not been examined yet, and will be opened with the options `reading`.
+    /// An input at `path` that has not been examined yet, and will be opened with the options
+    /// `reading`.
     fn new(path: PathBuf, reading: Options) -> Self {
         Self {
             path,
@@ -76,8 +82,9 @@ impl Slot {
         }
     }
 
-    /// A further input at `path`, which was found inside this one. It inherits the options for reading, except those about the WAL.
-    fn inner(&self, path: PathBuf) -> Self {
+    /// A further input at `path`, which was found inside this one. It inherits the options for
+    /// reading, except those about the WAL.
+    fn nested(&self, path: PathBuf) -> Self {
         Self {
             found_in: Some(self.path.clone()),
             ..Self::new(path, self.reading.with_only_file_access_options())
@@ -85,31 +92,34 @@ impl Slot {
     }
 }
 
-/// Examines inputs, as often as a running server changes them. An input that never holds still is refused, and the
-/// others are judged without it.
+/// Examines inputs, and does so again if a running server changes them. An input that keeps
+/// changing is refused, and the others are judged without it.
 pub(crate) struct Examiner<'e> {
     slots: Vec<Slot>,
     progress: &'e dyn Progress,
     words: &'e dyn Words,
-    /// Which backup of a folder to take. `None` if each path must stand for itself.
+    /// Which backup of a folder to take. With `None`, a folder is refused.
     preference: Option<Preference>,
-    /// Whether to find the times of the revisions, and the releases that start.
-    diagnoses: bool,
+    /// Whether to date the revisions, and to find the etcd releases that would start on the files.
+    is_diagnosis: bool,
     /// The release that is to start, if the caller knows it.
     release: Option<Server>,
     /// The settings of a node, if the caller gave them.
     launch: Option<NodeLaunchSettings>,
     /// Whether compressed snapshots stay packed as long as possible.
-    is_in_place: bool,
-    /// Whether the caller needs the pages of the state. A log then cannot be applied to an outline.
+    keeps_compressed: bool,
+    /// Whether the caller needs the pages of the state. A WAL then cannot be applied to a snapshot
+    /// that is still compressed.
     needs_pages: bool,
-    search: Search,
+    /// The progress of the search for the input of an earlier recovery.
+    search: EarlierSearch,
     /// The given paths that were dropped from `slots`.
     redacted_copies: Vec<PathBuf>,
 }
 
 impl<'e> Examiner<'e> {
-    /// Prepares to diagnose the `paths`, each with the options at the same position in `readings`. `words` renders errors and commands.
+    /// Prepares to diagnose the `paths`, each with the options at the same position in `readings`.
+    /// `words` renders errors and commands.
     pub fn new(
         paths: &[PathBuf],
         readings: &[Options],
@@ -125,55 +135,61 @@ impl<'e> Examiner<'e> {
             progress,
             words,
             preference: None,
-            diagnoses: true,
+            is_diagnosis: true,
             release: None,
             launch: None,
-            is_in_place: false,
+            keeps_compressed: false,
             needs_pages: false,
-            search: Search::default(),
+            search: EarlierSearch::default(),
             redacted_copies: Vec::new(),
         }
     }
 
-    /// Sets the etcd release that the user will run, so that the diagnosis checks whether it would start on each data dir.
+    /// Sets the etcd release that the user will run, so that the diagnosis checks whether it would
+    /// start on each data dir.
     pub fn for_release(self, release: Option<Server>) -> Self {
         Self { release, ..self }
     }
 
-    /// Sets how the user's node starts etcd and how a client connects to it, so that the recommended commands fit that node.
+    /// Sets how the user's node starts etcd and how a client connects to it, so that the
+    /// recommended commands fit that node.
     pub fn for_node(self, launch: Option<NodeLaunchSettings>) -> Self {
         Self { launch, ..self }
     }
 
-    /// Saves memory by reading only the keys and the checksums of the values of compressed snapshots. [`Examiner::find_best_state`] still unpacks
-    /// them if the comparison needs the values.
+    /// Saves memory by reading only the keys and the checksums of the values of compressed
+    /// snapshots. [`Examiner::find_best_state`] still unpacks them if the comparison needs the
+    /// values.
     pub fn in_place(self) -> Self {
-        Self { is_in_place: true, ..self }
+        Self { keeps_compressed: true, ..self }
     }
 
-    /// Prepares for a caller that needs the recovered state as a full bbolt db. Among several inputs, compressed snapshots stay packed as
-    /// long as possible, because most are only compared. A single input is unpacked at once, because it will be that state.
+    /// Prepares for a caller that needs the recovered state as a full bbolt db. Among several
+    /// inputs, compressed snapshots stay packed as long as possible, because most are only
+    /// compared. A single input is unpacked at once, because it will be that state.
     pub fn for_pages(self) -> Self {
-        Self { is_in_place: self.slots.len() > 1, needs_pages: true, ..self }
+        Self { keeps_compressed: self.slots.len() > 1, needs_pages: true, ..self }
     }
 
-    /// Skips the work that only a diagnosis needs: dating the revisions, and finding out which etcd releases would start on the files.
+    /// Skips the work that only a diagnosis needs: dating the revisions, and finding out which etcd
+    /// releases would start on the files.
     pub fn only_for_state(self) -> Self {
-        Self { diagnoses: false, ..self }
+        Self { is_diagnosis: false, ..self }
     }
 
-    /// Examines all inputs and builds their best state, taking from each folder the backup that `preference` picks.
-    /// `user_settings` has what the user has said about the cluster. If a file changes meanwhile, it starts again, and in the end
-    /// goes on without that input.
-    fn recovered_with(
+    /// Examines all inputs and builds their best state, taking from each folder the backup that
+    /// `preference` picks. If a file changes meanwhile, it starts again, and in the end goes on
+    /// without that input.
+    fn recover_with(
         &mut self,
         preference: Preference,
-        user_settings: UserStatedFacts,
+        user_facts: UserStatedFacts,
     ) -> Result<Attempt, Error> {
         self.preference = Some(preference);
         retry_while_files_change(|is_last| {
-            let attempt =
-                self.examine().map(|mut all| (self.compare_packed(&mut all, user_settings), all));
+            let attempt = self.examine().map(|mut examined| {
+                (self.compare_unpacking_lazily(&mut examined, user_facts), examined)
+            });
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
             let is_unchanged = self.held_still(is_last, inputs.map(|input| input.opened.as_ref()));
             if !is_unchanged {
@@ -189,44 +205,47 @@ impl<'e> Examiner<'e> {
     }
 
     /// The error of the first input that was refused and may hold data.
-    pub fn into_unread(mut self) -> Option<Error> {
+    pub fn into_first_error(mut self) -> Option<Error> {
         let input = self.unreadable_inputs().into_iter().next()?;
         self.slots.for_input_mut(input)?.refused.take()
     }
 
-    /// The indexes of the inputs that could not be read and may hold data, for example for lack of a permission or a key. An empty
-    /// directory does not count, nor does a file that was read and is damaged.
+    /// The indexes of the inputs that could not be read and may hold data, for example for lack of
+    /// a permission or a key. An empty directory does not count, nor does a file that was read and
+    /// is damaged.
     fn unreadable_inputs(&self) -> Vec<InputIndex> {
-        let may_hold = |(_, slot): &(InputIndex, &Slot)| {
+        let may_hold_data = |(_, slot): &(InputIndex, &Slot)| {
             slot.refused.as_ref().is_some_and(|error| {
                 error.kind() == ErrorKind::Cannot && !datadir::is_empty_dir(&slot.path)
             })
         };
-        self.slots.with_input_indexes().filter(may_hold).map(|(input, _)| input).collect()
+        self.slots.with_input_indexes().filter(may_hold_data).map(|(input, _)| input).collect()
     }
 
-    /// Examines all inputs, and returns one result for each, in order. An input that cannot be opened gets a result that says so. One that
-    /// turns out to be a folder stays pending, and is examined again as such.
+    /// Examines all inputs, and returns one result for each, in order. An input that cannot be
+    /// opened gets a result that says so. One that turns out to be a folder stays pending, and is
+    /// examined again as such.
     ///
     /// # Errors
     ///
     /// If no input can be read, or the work was interrupted.
     pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
         let mut examined = BTreeMap::new();
-        while let Some((place, slot)) = self.next_to_examine(&examined) {
+        while let Some((index, slot)) = self.next_to_examine(&examined) {
             match self.examine_slot(slot, &examined) {
-                Ok(found) if self.reopen_as_folder(place, &found.examined) => {}
+                Ok(found) if self.reopen_as_folder(index, &found.examined) => {}
                 Ok(found) => {
-                    self.slots[place].siblings = found.siblings;
-                    self.add_inputs_found_in(place, found.salvaged);
-                    if let Some(input) = self.note_backups_in_data_dir(place, found.examined) {
-                        examined.insert(place, input);
+                    self.slots[index].siblings = found.siblings;
+                    self.add_nested_inputs(index, found.salvaged);
+                    if let Some(input) = self.record_inner_backups(index, found.examined) {
+                        examined.insert(index, input);
                     }
                 }
                 Err(error) if self.progress.interrupted() => return Err(error),
-                Err(error) => self.list_or_refuse(place, error),
+                Err(error) => self.list_or_refuse(index, error),
             }
         }
+
         if self.slots.iter().any(|slot| slot.refused.is_none()) {
             return Ok(self.without_redacted_copies(examined.into_values().collect()));
         }
@@ -235,18 +254,20 @@ impl<'e> Examiner<'e> {
         Err(last.unwrap_or_else(no_path))
     }
 
-    /// Adds the `paths` that lie in the input with the index `place` as further inputs, unless they are inputs already.
-    fn add_inputs_found_in(&mut self, place: usize, paths: Vec<PathBuf>) {
+    /// Adds the `paths` that lie in the input with the index `index` as further inputs, unless they
+    /// are inputs already.
+    fn add_nested_inputs(&mut self, index: usize, paths: Vec<PathBuf>) {
         for path in paths {
             if self.slots.iter().all(|known| real_path(&known.path) != real_path(&path)) {
-                self.slots.push(self.slots[place].inner(path));
+                self.slots.push(self.slots[index].nested(path));
             }
         }
     }
 
-    /// Opens and checks one input, `slot`. If opening it has failed before, the result only reports that. If it is a folder, the
-    /// best backup for the cluster of the inputs that were already `examined` is taken, and the other files are returned as
-    /// `siblings`. If it is `rebuilt`, it is no file, but the result of repeating an earlier recovery.
+    /// Opens and checks one input, `slot`. If opening it has failed before, the result only reports
+    /// that. If it is a folder, the best backup for the cluster of the inputs that were already
+    /// `examined` is taken, and the other files are returned as `siblings`. If it is `rebuilt`, it
+    /// is no file, but the result of repeating an earlier recovery.
     fn examine_slot(
         &self,
         slot: &Slot,
@@ -261,18 +282,19 @@ impl<'e> Examiner<'e> {
             let others = Vec::from_iter(examined.values().filter(|other| other.opened.is_some()));
             folder.take_backup(&others, preference, self.progress, examine)
         } else if let Some(rebuilt) = &slot.rebuilt {
-            rebuilt.examined(&slot.path, &slot.reading, self.diagnoses, self.progress)
+            rebuilt.examine(&slot.path, &slot.reading, self.is_diagnosis, self.progress)
         } else {
             examine(&slot.path).map(alone)
         }
     }
 
-    /// The next input that is not `examined` yet, with its index. Files come before directories and data dirs, because reading a compressed
-    /// snapshot has a peak of memory that should be over before the WALs are loaded. A folder with backups of several histories comes last,
-    /// because the other inputs show which backup to take.
+    /// The next input that is not `examined` yet, with its index. Files come before directories and
+    /// data dirs, because reading a compressed snapshot has a peak of memory that should be over
+    /// before the WALs are loaded. A folder with backups of several histories comes last, because
+    /// the other inputs show which backup to take.
     fn next_to_examine(&self, examined: &BTreeMap<usize, Examined>) -> Option<(usize, &Slot)> {
         let pending =
-            self.slots.iter().enumerate().filter(|(place, _)| !examined.contains_key(place));
+            self.slots.iter().enumerate().filter(|(index, _)| !examined.contains_key(index));
         pending.min_by_key(|(_, Slot { path, folder, .. })| {
             (
                 folder.as_ref().is_some_and(BackupFolder::has_several_histories),
@@ -282,26 +304,28 @@ impl<'e> Examiner<'e> {
         })
     }
 
-    /// A tar with one readable backup opens as that backup, which is `examined`. If it also has entries that are ruined backups, this turns
-    /// the input with the index `place` into a folder of backups, so that those are reported. Returns whether it did; the input must then
-    /// be examined again. Nothing happens if this examiner takes no backups from folders.
-    fn reopen_as_folder(&mut self, place: usize, examined: &Examined) -> bool {
+    /// A tar with one readable backup opens as that backup, which is `examined`. If it also has
+    /// entries that are ruined backups, this turns the input with the index `index` into a folder
+    /// of backups, so that those are reported. Returns whether it did; the input must then be
+    /// examined again. Nothing happens if this examiner takes no backups from folders.
+    fn reopen_as_folder(&mut self, index: usize, examined: &Examined) -> bool {
         if self.preference.is_none() {
             return false;
         }
-        let slot = self.slots.get_mut(place).filter(|slot| slot.folder.is_none());
+        let slot = self.slots.get_mut(index).filter(|slot| slot.folder.is_none());
         let Some((slot, opened)) = slot.zip(examined.opened.as_ref()) else { return false };
         slot.folder =
-            BackupFolder::of_archive_with_ruin(&slot.path, opened, &slot.reading, self.progress);
+            BackupFolder::of_damaged_archive(&slot.path, opened, &slot.reading, self.progress);
         slot.folder.is_some()
     }
 
-    /// Lists the backups inside the data dir of `member`, the input with the index `place`, except those in a directory that is another
-    /// input. Returns `None` if there are none, or if this input is a folder of backups or was itself found inside another input.
-    fn backups_in(&self, place: usize, member: &Examined) -> Option<BackupFolder> {
+    /// Lists the backups inside the data dir of `member`, the input with the index `index`, except
+    /// those in a directory that is another input. Returns `None` if there are none, or if this
+    /// input is a folder of backups or was itself found inside another input.
+    fn backups_in(&self, index: usize, member: &Examined) -> Option<BackupFolder> {
         let slot = self
             .slots
-            .get(place)
+            .get(index)
             .filter(|slot| slot.folder.is_none() && slot.found_in.is_none())?;
         let is_given = |path: &Path| {
             self.slots.iter().any(|other| {
@@ -311,53 +335,56 @@ impl<'e> Examiner<'e> {
         BackupFolder::in_data_dir(member.opened.as_ref()?, is_given, &slot.reading, self.progress)
     }
 
-    /// Records the backups inside the data dir of `member`, the input with the index `place`, for the later check for lost writes, and
-    /// returns `member`.
+    /// Records the backups inside the data dir of `member`, the input with the index `index`, for
+    /// the later check for lost writes, and returns `member`.
     ///
-    /// If the member is empty and backups may be taken from folders, the input becomes a folder of those backups instead. The result is
-    /// then `None`, and the input must be examined again.
-    fn note_backups_in_data_dir(&mut self, place: usize, member: Examined) -> Option<Examined> {
-        let Some(folder) = self.backups_in(place, &member) else { return Some(member) };
+    /// If the member is empty and backups may be taken from folders, the input becomes a folder of
+    /// those backups instead. The result is then `None`, and the input must be examined again.
+    fn record_inner_backups(&mut self, index: usize, member: Examined) -> Option<Examined> {
+        let Some(folder) = self.backups_in(index, &member) else { return Some(member) };
         if self.preference.is_some()
             && member
                 .opened
                 .as_ref()
                 .is_some_and(sibling_backups::are_backup_files_the_only_data_in_data_dir)
         {
-            let slot = self.slots.get_mut(place)?;
+            let slot = self.slots.get_mut(index)?;
             (slot.folder, slot.reading) =
                 (Some(folder), slot.reading.with_only_file_access_options());
             return None;
         }
-        self.slots[place].siblings = folder.files_passed_over(&member, self.progress);
+        self.slots[index].siblings = folder.passed_over_files(&member, self.progress);
         Some(member)
     }
 
-    /// Handles the `error` of opening the input with the index `place`, so that the next examination can go on.
+    /// Handles the `error` of opening the input with the index `index`, so that the next
+    /// examination can go on.
     ///
-    /// If the path is a folder around a single member, the input becomes that member. If it is a folder of backups and this examiner may
-    /// choose among them (`preference`), it is listed, and its continuous archives become further inputs. Otherwise the input is refused.
-    fn list_or_refuse(&mut self, place: usize, error: Error) {
+    /// If the path is a folder around a single member, the input becomes that member. If it is a
+    /// folder of backups and this examiner may choose among them (`preference`), it is listed, and
+    /// its continuous archives become further inputs. Otherwise the input is refused.
+    fn list_or_refuse(&mut self, index: usize, error: Error) {
         let is_only_input = self.slots.len() == 1;
-        let Some(slot) = self.slots.get_mut(place) else { return };
-        // A diagnosis refuses a folder around a member, because etcd would not find the member there. The exception is the volume of a
-        // Helm chart, which has the data dir in `data`.
+        let Some(slot) = self.slots.get_mut(index) else { return };
+        // A diagnosis refuses a folder around a member, because etcd would not find the member
+        // there. The exception is the volume of a Helm chart, which has the data dir in `data`.
         let is_volume = slot.path.join("data/member").is_dir();
-        if (!self.diagnoses || is_volume)
-            && let Some(inner) = only_member(slot, &error, self.progress)
+        if (!self.is_diagnosis || is_volume)
+            && let Some(member) = only_member(slot, &error, self.progress)
         {
-            slot.path = inner;
+            slot.path = member;
             return;
         }
+
         if self.preference.is_none() {
-            slot.refused =
-                Some(suggest_newest_backup_if_input_is_folder(error, &slot.reading, self.progress));
+            slot.refused = Some(suggest_newest_backup(error, &slot.reading, self.progress));
             return;
         }
         if slot.folder.is_some() {
             slot.refused = Some(error);
             return;
         }
+
         let Some(mut folder) =
             BackupFolder::after_error(&slot.path, &error, &slot.reading, self.progress)
         else {
@@ -365,7 +392,7 @@ impl<'e> Examiner<'e> {
             return;
         };
         let mut archives =
-            Vec::from_iter(folder.archives().into_iter().map(|path| slot.inner(path)));
+            Vec::from_iter(folder.archives().into_iter().map(|path| slot.nested(path)));
         if is_only_input && archives.is_empty() {
             folder.read_unknown_revisions(self.progress);
         }
@@ -374,8 +401,8 @@ impl<'e> Examiner<'e> {
         self.slots.extend(archives);
     }
 
-    /// The paths that the user gave, each with the paths that were really read for it, such as the backup that was taken from a folder.
-    /// `examined` has the result for each input, in order.
+    /// The paths that the user gave, each with the paths that were really read for it, such as the
+    /// backup that was taken from a folder. `examined` has the result for each input, in order.
     fn given_paths(&self, examined: &[Examined]) -> Vec<GivenPath> {
         let given = |slot: &Slot| {
             let inputs_inside = self
@@ -392,8 +419,8 @@ impl<'e> Examiner<'e> {
         self.slots.iter().filter(|slot| slot.found_in.is_none()).map(given).collect()
     }
 
-    /// The result for an input at `path` that could not be opened because of `error`. If the error has found a path nearby that the
-    /// user probably meant, the result names it.
+    /// The result for an input at `path` that could not be opened because of `error`. If the error
+    /// has found a path nearby that the user probably meant, the result names it.
     fn unreadable(&self, path: &Path, error: &Error) -> Examined {
         let mut unread = Examined::unreadable(path, self.words.sentence(error));
         unread.facts.inside = match error.cause() {
@@ -412,8 +439,9 @@ impl<'e> Examiner<'e> {
         }
     }
 
-    /// Compares the `examined` data dirs and backups with each other, and returns the diagnosis: verdict, findings and next
-    /// steps. It assumes that the user has stated neither a quota nor a revision bump.
+    /// Compares the `examined` data dirs and backups with each other, and returns the diagnosis:
+    /// verdict, findings and next steps. It assumes that the user has stated neither a quota nor a
+    /// revision bump.
     ///
     /// # Errors
     /// If a page turns out to be damaged after the check found it sound, or a file changed.
@@ -421,16 +449,16 @@ impl<'e> Examiner<'e> {
         Ok(self.compare(examined, UserStatedFacts::default())?.answer)
     }
 
-    /// Compares the `examined` inputs and builds their best state, unpacking compressed snapshots only if necessary.
+    /// Compares the `examined` inputs and builds their best state, unpacking compressed snapshots
+    /// only if necessary.
     ///
-    /// Their keys and the checksums of their values (an outline) can prove that a state has every write. If the first comparison finds a
-    /// loss or a difference, or the caller needs the full db of a state that was built on an outline, all are unpacked and compared again.
-    ///
-    /// `user_settings` has what only the user can state, such as the quota and the revision bump of a restore.
-    fn compare_packed(
+    /// Their keys and the checksums of their values (an outline) can prove that a state has every
+    /// write. If the first comparison finds a loss or a difference, or the caller needs the full db
+    /// of a state that was built on an outline, all are unpacked and compared again.
+    fn compare_unpacking_lazily(
         &self,
         examined: &mut [Examined],
-        user_settings: UserStatedFacts,
+        user_facts: UserStatedFacts,
     ) -> Result<RecoveryOutcome, Error> {
         let lacks_pages = |result: &RecoveryOutcome| {
             self.needs_pages
@@ -439,42 +467,45 @@ impl<'e> Examiner<'e> {
                     .as_ref()
                     .is_some_and(|built| built.still_compressed_db().is_some())
         };
-        if examined.iter().any(is_packed) {
-            match self.compare(examined, user_settings) {
+        if examined.iter().any(is_compressed) {
+            match self.compare(examined, user_facts) {
                 Ok(result) if is_undisputed(&result, examined) && !lacks_pages(&result) => {
                     return Ok(result);
                 }
-                // An error that is not due to an outline comes again.
+                // An error that is not due to an outline recurs in the second comparison.
                 _ => self.progress.go_on()?,
             }
         }
+
         let mut opened = examined.iter_mut().filter_map(|input| input.opened.as_mut());
         opened.try_for_each(|opened| require_pages(opened, self.progress))?;
-        self.compare(examined, user_settings)
+        self.compare(examined, user_facts)
     }
 
-    /// What to read of a compressed snapshot besides its keys. Checksums are enough to compare values. The values themselves are only kept
-    /// for the single input of a recovery, which will be written out. A diagnosis also notes the timestamps in them, to date the revisions.
-    fn wanted(&self) -> StreamingScanNeeds {
+    /// What to read of a compressed snapshot besides its keys. Checksums are enough to compare
+    /// values. The values themselves are only kept for the single input of a recovery, which will
+    /// be written out. A diagnosis also notes the timestamps in them, to date the revisions.
+    fn scan_needs(&self) -> StreamingScanNeeds {
         StreamingScanNeeds {
-            reads_values: !self.diagnoses && self.slots.len() == 1,
+            reads_values: !self.is_diagnosis && self.slots.len() == 1,
             needs_value_checksums: true,
-            value_annotator: self.diagnoses.then_some(clock::note as ValueAnnotator),
+            value_annotator: self.is_diagnosis.then_some(clock::note as ValueAnnotator),
             // Also verify the SHA-256 digest of the snapshot, if it has one.
             integrity_level: IntegrityLevel::TreeAndDigest,
         }
     }
 
-    /// Compares the `examined` inputs, and returns their best state with the diagnosis. This only gathers the user's settings and what is
-    /// known about the paths, and passes them on. If one input was rebuilt by repeating an earlier recovery, the advice names the user's
-    /// original paths.
+    /// Compares the `examined` inputs, and returns their best state with the diagnosis. This only
+    /// gathers the user's settings and what is known about the paths, and passes them on. If one
+    /// input was rebuilt by repeating an earlier recovery, the advice names the user's original
+    /// paths.
     fn compare(
         &self,
         examined: &[Examined],
         UserStatedFacts { restored_with_bump, quota_bytes, salvage }: UserStatedFacts,
     ) -> Result<RecoveryOutcome, Error> {
         let reading = self.reading();
-        let with_neighbours = self.diagnoses && self.release.is_none();
+        let with_neighbours = self.is_diagnosis && self.release.is_none();
         let rebuilt = self.slots.iter().find_map(|slot| slot.rebuilt.as_ref());
         let given = RecoverySettings {
             paths: rebuilt.map_or_else(|| self.given_paths(examined), |it| it.paths.clone()),
@@ -485,7 +516,7 @@ impl<'e> Examiner<'e> {
             restored_with_bump,
             quota_bytes,
             prefers_salvage: salvage,
-            is_recovery: !self.diagnoses,
+            is_recovery: !self.is_diagnosis,
             unreadable_inputs: self.unreadable_inputs(),
             node_launch: self.launch.clone(),
             unselected_backups: self.slots.iter().map(|slot| slot.siblings.clone()).collect(),
@@ -498,26 +529,28 @@ impl<'e> Examiner<'e> {
         )?)
     }
 
-    /// Whether no file of the inputs has changed since it was opened, so that what was read can be trusted. `opened` has one item for each
-    /// input, in order. If this `is_last` attempt, the inputs that changed are refused from now on.
+    /// Whether no file of the inputs has changed since it was opened, so that what was read can be
+    /// trusted. `opened` has one item for each input, in order. If this `is_last` attempt, the
+    /// inputs that changed are refused from now on.
     pub fn held_still<'o>(
         &mut self,
         is_last: bool,
         opened: impl Iterator<Item = Option<&'o Opened>>,
     ) -> bool {
         let mut is_unchanged = true;
-        for (place, opened) in opened.enumerate().filter_map(|(place, input)| Some((place, input?)))
+        for (index, opened) in opened.enumerate().filter_map(|(index, input)| Some((index, input?)))
         {
             let Err(error) = opened.check() else { continue };
             is_unchanged = false;
-            if is_last && let Some(slot) = self.slots.get_mut(place) {
+            if is_last && let Some(slot) = self.slots.get_mut(index) {
                 slot.refused = Some(explain_open_error(&opened.located().db, error));
             }
         }
         is_unchanged
     }
 
-    /// Examines `path`, and tries again a few times if that fails because a running server has changed its files.
+    /// Examines `path`, and tries again a few times if that fails because a running server has
+    /// changed its files.
     fn examine_with_retries(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         retry_while_files_change(|is_last| {
             let examined = self.examine_one(path, reading);
@@ -526,41 +559,46 @@ impl<'e> Examiner<'e> {
         })
     }
 
-    /// Opens the member or the backup at `path`, and checks it on its own. A damaged db gives a result with findings, while a file that is
-    /// no database is an error. A diagnosis also checks whether the wanted etcd release starts on it.
+    /// Opens the member or the backup at `path`, and checks it on its own. A damaged db gives a
+    /// result with findings, while a file that is no database is an error. A diagnosis also checks
+    /// whether the wanted etcd release starts on it.
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
         let file_options = reading.with_only_file_access_options();
         let ignores_wal_options = self.slots.len() > 1
             && LikelihoodOfHavingWal::of(path, reading) != LikelihoodOfHavingWal::PossibleDataDir;
         let reading = if ignores_wal_options { &file_options } else { reading };
-        let outlined = self.is_in_place.then(|| reading.leaving_db_compressed(self.wanted()));
+        let outlined =
+            self.keeps_compressed.then(|| reading.leaving_db_compressed(self.scan_needs()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
         if input.member_files().is_none()
             && let Err(error) = input.file_db()
             && error.kind() != ErrorKind::Damage
         {
-            // This is not a database, unless its pages could not be read: return before reading all of its bytes.
+            // This is not a database, unless its pages could not be read: return before reading all
+            // of its bytes.
             input.check()?;
             return Err(error);
         }
+
         let mut examined = Examined::verify_and_diagnose(
             path,
             input.into_opened(),
             reading,
-            self.diagnoses,
+            self.is_diagnosis,
             self.progress,
         )?;
-        if self.diagnoses {
+        if self.is_diagnosis {
             examined.check_release_compatibility(self.release);
         }
         Ok(examined)
     }
 }
 
-/// If `error` says that a folder was given where one backup is needed, adds the newest intact backup in it to that error. If the order of
-/// the backups is unclear, a trial recovery from the folder finds the files that may have other writes.
-pub(super) fn suggest_newest_backup_if_input_is_folder(
+/// If `error` says that a folder was given where one backup is needed, adds the newest intact
+/// backup in it to that error. If the order of the backups is unclear, a trial recovery from the
+/// folder finds the files that may have other writes.
+pub(super) fn suggest_newest_backup(
     error: Error,
     reading: &Options,
     progress: &dyn Progress,
@@ -574,14 +612,13 @@ pub(super) fn suggest_newest_backup_if_input_is_folder(
         );
         let (_, recovered) =
             examiner.only_for_state().find_best_state(UserStatedFacts::default()).ok()?;
-        // The ledger has a line for each file, which `is_open` if the recovered state may lack one of its writes.
         let ledger = recovered.answer.recovery?.ledger.into_iter();
         Some(ledger.filter(|line| line.is_possible_loss()).map(|line| line.path.into()).collect())
     })
 }
 
-/// If `error` says that the folder of `slot` has no db, looks below it for a data dir or a member dir that contains all etcd data in that
-/// folder. The user can only have meant that one.
+/// If `error` says that the folder of `slot` has no db, looks below it for a data dir or a member
+/// dir that contains all etcd data in that folder. The user can only have meant that one.
 fn only_member(slot: &Slot, error: &Error, progress: &dyn Progress) -> Option<PathBuf> {
     let Cause::Locate(datadir::Error::NoDatabase { .. }) = error.cause() else { return None };
     let entries = Inventory::new(&slot.reading.unpacking, progress).below(&slot.path).ok()?;
@@ -597,24 +634,25 @@ fn only_member(slot: &Slot, error: &Error, progress: &dyn Progress) -> Option<Pa
 }
 
 /// Whether `input` is a compressed snapshot that was read without unpacking its db.
-fn is_packed(input: &Examined) -> bool {
+fn is_compressed(input: &Examined) -> bool {
     input.opened.as_ref().is_some_and(|opened| opened.still_compressed_db().is_some())
 }
 
-/// Whether the `recovered` result can be trusted without unpacking the compressed snapshots among the `examined` inputs. The state must
-/// lack nothing. And no difference may have been put down to damage while either side was still packed, because that needs the values.
-///
-/// The ledger has one line for each comparison of the state with an input.
+/// Whether the `recovered` result can be trusted without unpacking the compressed snapshots among
+/// the `examined` inputs. The state must lack nothing. And no difference may have been put down to
+/// damage while either side was still packed, because that needs the values.
 fn is_undisputed(recovered: &RecoveryOutcome, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
-    let is_packed_at = |input: InputIndex| examined.for_input(input).is_some_and(is_packed);
+    let is_compressed_at = |input: InputIndex| examined.for_input(input).is_some_and(is_compressed);
     let mut damaged =
         recovery.ledger.iter().filter(|line| line.cause == LossCheckOutcome::DiffersOnlyByDamage);
     recovery.is_complete_and_intact()
-        && !damaged.any(|line| is_packed_at(line.input_index) || is_packed_at(recovered.db_input))
+        && !damaged
+            .any(|line| is_compressed_at(line.input_index) || is_compressed_at(recovered.db_input))
 }
 
-/// If `opened` is a compressed snapshot that was read without unpacking its db, unpacks that db now.
+/// If `opened` is a compressed snapshot that was read without unpacking its db, unpacks that db
+/// now.
 pub(super) fn require_pages(opened: &mut Opened, progress: &dyn Progress) -> Result<(), Error> {
     opened
         .replace_with_decompressed_db(progress)

@@ -8,8 +8,9 @@ use crate::{
 };
 
 impl Examiner<'_> {
-    /// Drops the redacted copies from the inputs and from `examined`, which has the result for each input, and warns of them. If
-    /// nothing else can be read, they stay, so that their damage can be diagnosed.
+    /// Drops the redacted copies from the inputs and from `examined`, which has the result for each
+    /// input, and warns of them. If nothing else can be read, they stay, so that their damage can
+    /// be diagnosed.
     pub(super) fn without_redacted_copies(&mut self, mut examined: Vec<Examined>) -> Vec<Examined> {
         let is_redacted = |input: &Examined| input.facts.has(Code::Redacted);
         let has_real_data = examined.iter().any(|it| it.opened.is_some() && !is_redacted(it));
@@ -17,9 +18,9 @@ impl Examiner<'_> {
             return examined;
         }
 
-        while let Some(place) = examined.iter().position(is_redacted) {
-            self.slots.remove(place);
-            self.redacted_copies.push(examined.remove(place).facts.path);
+        while let Some(index) = examined.iter().position(is_redacted) {
+            self.slots.remove(index);
+            self.redacted_copies.push(examined.remove(index).facts.path);
         }
 
         if let Some(diagnosis) = examined.iter_mut().find_map(|it| it.facts.diagnosis.as_mut().ok())
