@@ -59,7 +59,7 @@ impl<T> Answered<T> {
 
 #[cfg(feature = "kube")]
 impl<T, F: IntoIterator<Item = crate::base::finding::Finding>> Answered<(T, F)> {
-    /// Moves what a question has found out about its input to the findings of the state.
+    /// Moves the findings that a query has returned beside its answer into the state.
     pub(crate) fn move_findings_to_state(self) -> Answered<T> {
         let Self { answer: (answer, findings), committed, mut state } = self;
         state.add_findings(super::state::Topic::Data, findings);
@@ -84,9 +84,9 @@ pub fn ask<T>(
     query: impl Fn(&Input) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     let mut answer = None;
-    let answered = run_query_retrying_if_files_change(path, options, progress, &mut |input| {
-        let answer_of_earlier_attempt = answer.take();
-        drop(answer_of_earlier_attempt);
+    let answered = run_query(path, options, progress, &mut |input| {
+        // Free the answer of an earlier attempt before the next one is built.
+        drop(answer.take());
         answer = Some(query(input)?);
         Ok(())
     })?;
@@ -94,27 +94,28 @@ pub fn ask<T>(
     Ok(answered.with_answer(answer.expect("the last question has succeeded")))
 }
 
-/// The work of [`ask`], which is compiled only once. `query` stores its answer itself.
-fn run_query_retrying_if_files_change(
+/// Does the work of [`ask`]. `query` stores its answer itself, so that this function is not
+/// generic and is compiled only once.
+fn run_query(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
     query: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
     let options = &options.with_adjacent_wal();
-    let mut searched_revisions_and_gaps = None;
+    let mut coverage = None;
     let query_with_coverage = &mut |input: &Input| {
         input.require_moment_followed(options)?;
-        // Some questions write files.
+        // Check before the query too, because some queries write files.
         fail_if_memory_ran_out()?;
         query(input)?;
-        searched_revisions_and_gaps = HistoryCoverage::read_if_requested(input, options, progress)?;
+        coverage = HistoryCoverage::read_if_requested(input, options, progress)?;
         Ok(())
     };
 
     let mut answered = require_enough_memory(|| {
         if options.salvage {
-            return salvage_and_run_query(path, options, progress, query_with_coverage);
+            return run_salvaged_query(path, options, progress, query_with_coverage);
         }
 
         let open_input = || open_cached(path, options, progress).map(Input);
@@ -123,14 +124,15 @@ fn run_query_retrying_if_files_change(
         };
         let (input, answer) = query_with_retry_if_files_change(open_input, checked_query)
             .map_err(|error| explain_open_error(path, error))?;
-        add_input_description(&input, options, answer)
+        finish_answer(&input, options, answer)
     })?;
 
-    answered.state.coverage = searched_revisions_and_gaps;
+    answered.state.coverage = coverage;
     Ok(answered)
 }
 
-fn salvage_and_run_query(
+/// Opens `path`, salvages it if it is damaged, and runs `query`. Starts again if the files change.
+fn run_salvaged_query(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -150,16 +152,19 @@ fn salvage_and_run_query(
         if have_files_changed && !is_last_attempt { None } else { Some(result) }
     })?;
 
-    let answer = answer.map_err(|error| attribute_error_to_lost_records(&input, error));
-    add_input_description(&input, options, answer)
+    let answer = answer.map_err(|error| blame_lost_records(&input, error));
+    finish_answer(&input, options, answer)
 }
 
+/// Whether `error` may say that something requested, such as a namespace or a revision, does not
+/// exist.
 fn may_mean_not_found(error: &Error) -> bool {
     error.is_refusal() || matches!(error.cause(), Cause::KeySpace(mvcc::Error::Future { .. }))
 }
 
-/// A namespace or revision may only seem to be missing, because its record has changed.
-fn attribute_error_to_checksum(input: &Input, error: Error) -> Error {
+/// Reports a wrong checksum as the cause of a "not found" error. A namespace or revision may only
+/// seem to be missing, because its record has changed.
+fn blame_checksum(input: &Input, error: Error) -> Error {
     match input.refuse_checksum_damage() {
         Err(damage) if may_mean_not_found(&error) => {
             damage.with_message_prefix(error.cause().to_string())
@@ -168,8 +173,9 @@ fn attribute_error_to_checksum(input: &Input, error: Error) -> Error {
     }
 }
 
-/// A missing namespace or revision may be among the lost records.
-fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
+/// Reports a "not found" error as incomplete data if the salvaged input has holes, because the
+/// namespace or revision may be among the lost records.
+fn blame_lost_records(input: &Input, error: Error) -> Error {
     if !may_mean_not_found(&error) || !input.has_holes() {
         return error;
     }
@@ -199,9 +205,8 @@ pub fn ask_about_few<T>(
         return ask(path, options, progress, query);
     }
 
-    let without_verifying_all_records =
-        Options { depth: Depth::Small, ..options.with_adjacent_wal() };
-    let open_input = || open_cached(path, &without_verifying_all_records, progress).map(Input);
+    let shallow_options = Options { depth: Depth::Small, ..options.with_adjacent_wal() };
+    let open_input = || open_cached(path, &shallow_options, progress).map(Input);
     let checked_query = |input: &Input| {
         input.require_moment_followed(options)?;
         input.check_checksum_during(options, progress, || query(input))
@@ -216,13 +221,12 @@ pub fn ask_about_few<T>(
         Err(error) => error.kind() == ErrorKind::Damage || input.wal_replay_failure().is_some(),
     };
     let can_rebuild_db_from_wal = input.is_replaceable();
-    let should_retry_with_full_verification = may_be_damaged && can_rebuild_db_from_wal;
-    if should_retry_with_full_verification {
+    if may_be_damaged && can_rebuild_db_from_wal {
         drop(input);
         return ask(path, options, progress, query);
     }
 
-    add_input_description(&input, options, answer)
+    finish_answer(&input, options, answer)
 }
 
 /// Answers `query` about a compressed snapshot without unpacking it. Returns `None` if the
@@ -237,7 +241,7 @@ pub(crate) fn ask_without_decompressing<T>(
     progress: &dyn Progress,
     query: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
-    if needs_more_than_compressed_snapshot(path, options) {
+    if needs_full_open(path, options) {
         return Ok(None);
     }
 
@@ -245,10 +249,7 @@ pub(crate) fn ask_without_decompressing<T>(
         let Some(compressed_file) = Archive::open(path, &options.unpacking, progress)? else {
             return Ok(None);
         };
-        let has_intact_manifest_and_seek_table = Container::has_sound_ends;
-        let Some(container) =
-            compressed_file.container()?.filter(has_intact_manifest_and_seek_table)
-        else {
+        let Some(container) = compressed_file.container()?.filter(Container::has_sound_ends) else {
             return Ok(None);
         };
         let Some(manifest) = container.manifest() else { return Ok(None) };
@@ -270,11 +271,12 @@ pub(crate) fn ask_without_decompressing<T>(
     }
 }
 
-fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
-    let must_warn_about_requested_time = !options.job.time_to_revision_warnings.is_empty();
+/// Whether the compressed snapshot alone cannot give the answer, because of the options, or
+/// because deltas or WAL chunks may follow it.
+fn needs_full_open(path: &Path, options: &Options) -> bool {
+    let has_time_warnings = !options.job.time_to_revision_warnings.is_empty();
     let ignores_moment = options.moment.is_some() && !options.job.follows_moment;
-    if options.requires_wal() || options.salvage || must_warn_about_requested_time || ignores_moment
-    {
+    if options.requires_wal() || options.salvage || has_time_warnings || ignores_moment {
         return true;
     }
 
@@ -284,13 +286,15 @@ fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
     }
 }
 
-fn add_input_description<T>(
+/// Combines a successful `answer` with the state of `input`. An error gets its likely cause, the
+/// path and a hint instead.
+fn finish_answer<T>(
     input: &Input,
     options: &Options,
     answer: Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     let answer = answer
-        .map_err(|error| attribute_error_to_checksum(input, error))
+        .map_err(|error| blame_checksum(input, error))
         .map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
 
     Ok(Answered::of(input, options, answer))

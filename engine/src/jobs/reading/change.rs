@@ -30,7 +30,7 @@ pub struct Change {
     #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
     /// Number of the change within the transaction; −1 and `null` if it is not proven.
-    #[serde(serialize_with = "unknown_sub_revision_as_null")]
+    #[serde(serialize_with = "minus_one_as_null")]
     pub sub: i64,
     /// The key; `None` if all changes of the answer are about the same key.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
@@ -207,16 +207,18 @@ struct IncludedFields {
 }
 
 impl Change {
+    /// Describes `record` as a change, with the time and the raft entry that `clock` knows for its
+    /// revision.
     fn from_record(
         record: &mvcc::Record<'_>,
         included: IncludedFields,
         commit_status: Committed,
-        revision_timeline: &Clock,
+        clock: &Clock,
     ) -> Self {
         let is_deletion = record.key.tombstone;
         let revision = record.key.revision.main;
-        let raft_entry = revision_timeline.entry_that_created_revision(revision);
-        let write_time_bounds = revision_timeline.written(revision);
+        let raft_entry = clock.entry_that_created_revision(revision);
+        let write_time_bounds = clock.written(revision);
 
         Self {
             r#type: if is_deletion { ChangeType::Delete } else { ChangeType::Put },
@@ -239,13 +241,13 @@ impl Change {
         }
     }
 
-    /// The etcd user or the common name of the client certificate, if the job was asked for past
-    /// changes and the WAL shows a client.
+    /// Returns the etcd user or the common name of the client certificate, if the job was asked for
+    /// past changes and the WAL shows a client.
     pub fn user(&self) -> Option<&str> {
         self.from_wal.as_ref().map_or(&self.user_of_db_record, |wal| &wal.user).as_deref()
     }
 
-    /// Whether the revision is proven. Only a change from the WAL can lack that.
+    /// Returns whether the revision is proven. It can be unproven only for a change from the WAL.
     pub fn has_revision(&self) -> bool {
         const UNPROVEN_REVISION: i64 = 0;
         let is_from_db = self.from_wal.is_none();
@@ -264,6 +266,7 @@ pub(crate) struct ChangeDescriber<'d> {
 }
 
 impl ChangeDescriber<'_> {
+    /// Describes `merged` for an answer, with what the db and the WAL each show about it.
     pub(crate) fn describe(&self, merged: &MergedChange<'_, '_>) -> Change {
         let included = IncludedFields {
             key: self.shows_keys,
@@ -284,15 +287,14 @@ impl ChangeDescriber<'_> {
             merged.wal_details.map(|wal_details| wal_details.index).or(change.raft_index);
 
         match merged.wal_details_if_not_in_db() {
-            Some(wal_details) => {
-                add_details_of_wal_only_change(&mut change, wal_details, merged.record.kv.key)
-            }
-            None => self.add_details_of_db_record(&mut change, merged),
+            Some(wal_details) => add_wal_details(&mut change, wal_details, merged.record.kv.key),
+            None => self.add_db_details(&mut change, merged),
         }
         change
     }
 
-    fn add_details_of_db_record(&self, change: &mut Change, merged: &MergedChange<'_, '_>) {
+    /// Adds how far the files prove a record of the db, and which request in the WAL wrote it.
+    fn add_db_details(&self, change: &mut Change, merged: &MergedChange<'_, '_>) {
         let proof = self.input.proof_of(&merged.record);
         change.version_guessed = proof == Proof::VersionAssumed;
         change.assumed = proof >= Proof::ValueAssumed;
@@ -311,11 +313,9 @@ impl ChangeDescriber<'_> {
     }
 }
 
-fn add_details_of_wal_only_change(
-    change: &mut Change,
-    wal_details: &WalChangeDetails<'_>,
-    key_or_range_start: &[u8],
-) {
+/// Completes a change that only the WAL has. For a range deletion, `key` is the start of the
+/// range.
+fn add_wal_details(change: &mut Change, wal_details: &WalChangeDetails<'_>, key: &[u8]) {
     change.from_wal = Some(FromWal::from_details(wal_details));
     change.uncommitted = wal_details.request_outcome == Outcome::PossiblyUncommitted;
     change.lease_ended = wal_details.revokes_lease;
@@ -325,9 +325,9 @@ fn add_details_of_wal_only_change(
     if wal_details.is_value_unknown {
         change.record = None;
     }
-    let shows_key_even_if_answer_omits_keys = wal_details.is_range_deletion();
-    if shows_key_even_if_answer_omits_keys {
-        change.key = Some(key_or_range_start.into());
+    // The start of a range is shown even if the answer omits keys.
+    if wal_details.is_range_deletion() {
+        change.key = Some(key.into());
     }
 }
 
@@ -347,15 +347,12 @@ pub(crate) fn min_as_null<S: Serializer>(number: &i64, serializer: S) -> Result<
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
-fn unknown_sub_revision_as_null<S: Serializer>(
-    sub: &i64,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
+fn minus_one_as_null<S: Serializer>(sub: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     (*sub != -1).then_some(sub).serialize(serializer)
 }
 
-/// Writes the fields of a missing record as `null`, so that every change has the same fields, and
-/// also the numbers that are not proven.
+/// Writes the fields of `record`, with `null` for the numbers that are not proven. Without a
+/// record, the fields are `null` too, so that every change has the same fields.
 fn serialize_record_or_nulls<S: Serializer>(
     record: &Option<Record>,
     serializer: S,

@@ -1,4 +1,4 @@
-//! What an answer says about the Kubernetes objects that it left out.
+//! Describes the Kubernetes objects that an answer leaves out.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{json, past::last_index_of_requested_state};
+use super::{json, past::last_requested_index};
 use crate::{
     base::{collections::StableSort as _, progress::Progress},
     error::Error,
@@ -35,7 +35,8 @@ pub struct HistoryCoverage {
 }
 
 impl HistoryCoverage {
-    /// Returns `None` unless `reading` asks for the past or for a salvage.
+    /// Determines which part of the history of `opened` can be searched. Returns `None` unless
+    /// `reading` asks for past changes or for a salvage.
     pub(super) fn read_if_requested(
         opened: &Opened,
         reading: &Options,
@@ -65,10 +66,12 @@ impl HistoryCoverage {
         Ok(Some(coverage))
     }
 
+    /// The coverage if no WAL is searched: the revisions after the last compaction, with gaps for
+    /// what is compacted or lost.
     fn from_db(opened: &Opened) -> Self {
-        let records_lost_anywhere = HistoryGap::with_unknown_bounds(GapCause::LostRecords);
+        let lost_records = HistoryGap::with_unknown_bounds(GapCause::LostRecords);
         let Some(revisions) = uncompacted_revisions(opened) else {
-            let mut gaps = vec![records_lost_anywhere];
+            let mut gaps = vec![lost_records];
             gaps.extend(gap_from_truncated_wal(opened));
             return Self { gaps, ..Self::default() };
         };
@@ -84,23 +87,23 @@ impl HistoryCoverage {
             gaps.push(HistoryGap {
                 first_revision: Some(first),
                 last_revision: Some(last),
-                ..records_lost_anywhere
+                ..lost_records
             });
         }
-        let may_any_revision_lack_records =
-            opened.has_holes() && !is_wal_truncated_but_no_db_page_lost(opened);
-        if may_any_revision_lack_records {
+        let may_lack_records = opened.has_holes() && !is_only_wal_truncated(opened);
+        if may_lack_records {
             // A revision with one surviving record may have had more.
-            gaps.push(records_lost_anywhere);
+            gaps.push(lost_records);
         }
 
         gaps.extend(gap_from_truncated_wal(opened));
         Self { revisions: Some(revisions), gaps, ..Self::default() }
     }
 
+    /// The coverage of a search of the WAL, up to the requested state. An intact db fills some of
+    /// the gaps.
     fn from_wal(opened: &Opened, wal: &WalExtent) -> Self {
-        let last_index =
-            wal.entries.last.min(last_index_of_requested_state(opened).unwrap_or(u64::MAX));
+        let last_index = wal.entries.last.min(last_requested_index(opened).unwrap_or(u64::MAX));
         let mut coverage = Self {
             entries: Some(CoveredRange { last: last_index, ..wal.entries }),
             first_entry_written: wal.first_written,
@@ -110,8 +113,8 @@ impl HistoryCoverage {
         };
         if let Some(gap) = gap_after_last_entry(opened, wal) {
             // The lost end of the WAL may have committed its last readable entries.
-            let entries_with_unknown_outcome = wal.uncommitted_at_end;
-            coverage.gaps.extend(entries_with_unknown_outcome);
+            let undecided_entries = wal.uncommitted_at_end;
+            coverage.gaps.extend(undecided_entries);
             coverage.gaps.push(gap);
         }
 
@@ -125,7 +128,8 @@ impl HistoryCoverage {
         coverage
     }
 
-    /// An intact db has every change since its compaction, up to the entry `applied_index`.
+    /// Cuts the gaps up to the entry `applied_index` back to their compacted revisions, because an
+    /// intact db has every later change.
     fn fill_gaps_from_db(&mut self, db_revisions: CoveredRange<i64>, applied_index: u64) {
         let compact_revision = db_revisions.first - 1;
         const FIRST_REVISION: i64 = 1;
@@ -151,28 +155,28 @@ impl HistoryCoverage {
     }
 }
 
-/// Returns `None` if the answer does not come from a db.
+/// Returns the db's revisions after its last compaction, or `None` if the answer does not come
+/// from a db.
 fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
     let revisions = opened.known_revisions()?;
     if opened.is_wal_only() {
         return None;
     }
 
-    let compact_revision_or_zero = revisions.compacted.max(0);
-    Some(CoveredRange {
-        first: compact_revision_or_zero.saturating_add(1),
-        last: revisions.current,
-    })
+    let compact_revision = revisions.compacted.max(0);
+    Some(CoveredRange { first: compact_revision.saturating_add(1), last: revisions.current })
 }
 
-fn is_wal_truncated_but_no_db_page_lost(opened: &Opened) -> bool {
-    let is_salvaged_without_lost_pages =
-        opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
+/// Whether a salvage lost no page of the db, but the WAL was not applied and ends before the
+/// committed index.
+fn is_only_wal_truncated(opened: &Opened) -> bool {
+    let has_all_pages = opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
     let is_wal_unapplied = opened.wal_replay().is_none();
     let ends_before_committed_index = || opened.committed_index_beyond_end_of_wal().is_some();
-    is_salvaged_without_lost_pages && is_wal_unapplied && ends_before_committed_index()
+    has_all_pages && is_wal_unapplied && ends_before_committed_index()
 }
 
+/// Returns the gap after the last known entry, if the WAL is or may be truncated.
 fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
     let last_known_index = match opened.wal_replay() {
         Some(replay) => Some(replay.applied_to()),
@@ -184,7 +188,7 @@ fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
 
     let is_known_truncated = match opened.wal_replay() {
         Some(replay) => replay.ends_at_damage(),
-        None => is_wal_truncated_but_no_db_page_lost(opened),
+        None => is_only_wal_truncated(opened),
     };
     if !is_known_truncated && !may_wal_be_truncated(opened) {
         return None;
@@ -197,6 +201,8 @@ fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
     Some(HistoryGap { first_entry, ..HistoryGap::with_unknown_bounds(GapCause::LostEntries) })
 }
 
+/// Returns the gap after the last entry of `wal`, if later entries were committed or the WAL may
+/// be truncated.
 fn gap_after_last_entry(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> {
     let open_ended_gap = wal.possible_gap_at_end;
     let commit_beyond_wal =
@@ -220,13 +226,10 @@ fn may_wal_be_truncated(opened: &Opened) -> bool {
     let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
     let part_after_damage = wal.behind.as_ref();
 
-    let did_all_entries_survive_damage =
-        opened.wal_damage().is_some_and(|Lacking(damage)| damage.bridged);
+    let has_all_entries = opened.wal_damage().is_some_and(|Lacking(damage)| damage.bridged);
     let ends_in_damage = match part_after_damage {
-        Some(part) => {
-            part.ends_damaged || (part.entries.is_empty() && !did_all_entries_survive_damage)
-        }
-        None => matches!(wal.end, LogEnd::Damaged(..)) && !did_all_entries_survive_damage,
+        Some(part) => part.ends_damaged || (part.entries.is_empty() && !has_all_entries),
+        None => matches!(wal.end, LogEnd::Damaged(..)) && !has_all_entries,
     };
     // A torn write after intact entries is the normal result of a crash.
     let is_first_entry_torn =

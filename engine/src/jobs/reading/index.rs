@@ -14,7 +14,8 @@ use crate::{
     },
 };
 
-/// A command asks an input a few times at most, and partial indexes are cheaper for that.
+/// The number of queries that get a partial index. A command makes only a few queries, for which
+/// partial indexes are cheaper than a complete one.
 const QUERIES_BEFORE_COMPLETE_INDEX: usize = 3;
 
 /// What an index must contain for one query.
@@ -26,17 +27,13 @@ pub(crate) enum IndexScope<'k> {
 
 impl Input {
     /// Checks the pages and indexes all versions, unless an earlier query has done so.
-    pub(crate) fn index_of_all_key_versions(
-        &self,
-        progress: &dyn Progress,
-    ) -> Result<Arc<Versions>, Error> {
+    pub(crate) fn complete_index(&self, progress: &dyn Progress) -> Result<Arc<Versions>, Error> {
         let cache = &self.read_cache.complete_index;
         if let Some(index) = cache.get() {
             return Ok(Arc::clone(index));
         }
 
-        let expected_read_passes = Passes::Several;
-        let index = self.verify_pages_and_scan(expected_read_passes, progress, |db| {
+        let index = self.verify_pages_and_scan(Passes::Several, progress, |db| {
             Versions::latest(&KeySpace::open(&Store::new(*db))?, progress)
         })??;
         Ok(Arc::clone(cache.get_or_init(|| Arc::new(index))))
@@ -53,10 +50,9 @@ impl Input {
         let expects_more_queries = reading.job.builds_key_index_eagerly
             || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
         if expects_more_queries {
-            // The damaged record may be later than the revision of this query.
-            let may_not_affect_this_query = |error: &Error| error.kind() == ErrorKind::Damage;
-            match self.index_of_all_key_versions(progress) {
-                Err(error) if may_not_affect_this_query(&error) => {}
+            match self.complete_index(progress) {
+                // Try a partial index: the damaged record may be later than the query's revision.
+                Err(error) if error.kind() == ErrorKind::Damage => {}
                 result => return result,
             }
         }
@@ -86,6 +82,7 @@ impl KeyRange {
         Self { start: key.to_vec(), end: Some(key_after(key)) }
     }
 
+    /// The keys that begin with `prefix`. The range has no end if all its bytes are `0xff`.
     pub fn with_prefix(prefix: &[u8]) -> Self {
         let last_incrementable = prefix.iter().rposition(|byte| *byte < u8::MAX);
         let end = last_incrementable.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
@@ -93,13 +90,10 @@ impl KeyRange {
     }
 
     /// The positions of these keys in the index, without the empty key that a revision bump writes.
-    pub fn positions_in_index(
-        &self,
-        sorted_keys_at_revision: &Past<'_, '_>,
-    ) -> Result<Range<usize>, mvcc::Error> {
+    pub fn positions_in_index(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
         const LOWEST_NON_EMPTY_KEY: &[u8] = &[0];
         let start: &[u8] = if self.start.is_empty() { LOWEST_NON_EMPTY_KEY } else { &self.start };
-        sorted_keys_at_revision.places(start, self.end.as_deref())
+        keys.places(start, self.end.as_deref())
     }
 }
 

@@ -13,7 +13,7 @@ pub(crate) use self::errors::{
 pub(crate) use self::moment::refuse_moment;
 use super::{
     ask::add_path_and_hint,
-    memory::{require_enough_memory, with_out_of_memory_as_root_cause},
+    memory::{require_enough_memory, with_memory_watch},
 };
 use crate::{
     base::finding::{Code, Finding, Purpose, Severity},
@@ -90,17 +90,15 @@ impl Input {
         progress: &dyn Progress,
         work: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let options_for_writing_job = options.for_job_that_writes_files();
+        let open_options = options.for_job_that_writes_files();
         let input = require_enough_memory(|| {
-            let opened = member::open_cached(path, &options_for_writing_job, progress);
+            let opened = member::open_cached(path, &open_options, progress);
             opened.map(Self).map_err(|error| explain_open_error(path, error))
         })?;
 
         input.require_moment_followed(options)?;
 
-        with_out_of_memory_as_root_cause(|| {
-            work(&input).map_err(|error| input.replace_with_root_cause(error))
-        })
+        with_memory_watch(|| work(&input).map_err(|error| input.replace_with_root_cause(error)))
     }
 
     /// Returns the opened files.
@@ -129,16 +127,17 @@ impl Input {
         self.file_db()
     }
 
+    /// Refuses a compressed input of which a part could not be unpacked.
     fn require_fully_unpacked(&self) -> Result<(), Error> {
         match self.unpacked() {
-            Some(unpacked) if self.is_only_partly_unpacked() => {
+            Some(unpacked) if self.is_partly_unpacked() => {
                 Err(self.damage_error(unpacked.checked.findings.clone()).hint(Hint::Salvage))
             }
             _ => Ok(()),
         }
     }
 
-    pub(super) fn is_only_partly_unpacked(&self) -> bool {
+    pub(super) fn is_partly_unpacked(&self) -> bool {
         self.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss)
     }
 
@@ -204,17 +203,17 @@ impl Input {
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
     pub(crate) fn verify_pages_and_scan<T>(
         &self,
-        expected_read_passes: Passes,
+        passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
         let are_pages_verified = self.read_cache.has_readable_pages();
         if !are_pages_verified
-            && let Some(scan_of_intact_pages) =
-                self.try_verify_pages_and_scan_in_one_pass(expected_read_passes, progress, &job)?
+            && let Some(scan) =
+                self.try_verify_pages_and_scan_in_one_pass(passes, progress, &job)?
         {
-            self.note_regular_pages(&scan_of_intact_pages, expected_read_passes, progress)?;
-            return Ok(scan_of_intact_pages.result);
+            self.note_regular_pages(&scan, passes, progress)?;
+            return Ok(scan.result);
         }
 
         let checked_db = self.sound_db(progress)?;
@@ -226,38 +225,36 @@ impl Input {
     pub(crate) fn note_regular_pages<T>(
         &self,
         scan: &Regular<T>,
-        read_passes: Passes,
+        passes: Passes,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         self.read_cache.note_readable_pages();
         // After a single pass, the pages may have left the memory, so a second one needs a reason.
-        if read_passes == Passes::Several || scan.has_emptied_leaf {
+        if passes == Passes::Several || scan.has_emptied_leaf {
             self.look_for_missing_records(progress)?;
         }
         Ok(())
     }
 
-    /// Runs `job` as [`check_during`] does, unless the pages were checked when the input was
-    /// opened.
+    /// Runs `job` and checks the pages during its scan, as [`check_during`] does. Returns `None` if
+    /// that did not prove the pages intact, or if they were checked when the input was opened.
     ///
     /// # Errors
     /// As [`Input::db`].
     pub(crate) fn try_verify_pages_and_scan_in_one_pass<T>(
         &self,
-        expected_read_passes: Passes,
+        passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<Option<Regular<T>>, Error> {
         let db = self.db()?;
 
-        let is_page_check_still_needed = self.known_pages().is_none();
-        if !is_page_check_still_needed {
+        let are_pages_checked = self.known_pages().is_some();
+        if are_pages_checked {
             return Ok(None);
         }
 
-        let result_if_pages_proved_intact =
-            check_during(&db, bucket::KEY.as_bytes(), &expected_read_passes.into(), progress, job);
-        Ok(result_if_pages_proved_intact)
+        Ok(check_during(&db, bucket::KEY.as_bytes(), &passes.into(), progress, job))
     }
 
     /// Returns the key space at `revision`, or at the latest revision if it is `None`.
@@ -309,18 +306,18 @@ impl Input {
         Ok(findings)
     }
 
-    /// Whether this is a snapshot with a page from which elements were removed. This checks all
+    /// Whether this is a snapshot with a page from which a repair removed elements. This checks all
     /// pages, unless a verification has done so.
     pub(crate) fn is_repaired(&self, progress: &dyn Progress) -> bool {
-        let known = &self.as_originally_opened().read_cache.is_repaired;
-        if known.get().is_none()
+        let cached = &self.as_originally_opened().read_cache.is_repaired;
+        if cached.get().is_none()
             && self.is_snapshot()
             && let Ok(findings) =
                 self.db().and_then(|db| self.check_pages(&db, &CancellationOnly(progress)))
         {
             self.note_repairs(&findings);
         }
-        known.get() == Some(&true)
+        cached.get() == Some(&true)
     }
 
     /// Remembers what the `findings` of a page check say for [`Input::is_repaired`].
@@ -345,10 +342,9 @@ impl Input {
         let Some(missing_entries) = self.wal_damage() else { return Ok(()) };
         let member::Lacking(wal_damage) = &missing_entries;
         let last_intact_index = wal_damage.good_to;
-        let suggest_stopping_before_damage = Hint::GoOnTo(last_intact_index);
         Err(Error::new(missing_entries)
             .at(&self.located().path)
-            .hint(suggest_stopping_before_damage))
+            .hint(Hint::GoOnTo(last_intact_index)))
     }
 
     /// Refuses a member whose WAL was cut off, unless the caller chose the last entry. The files of
@@ -375,6 +371,8 @@ impl Input {
         Err(Error::refusal(message).at(&self.located().path).hint(Hint::AllowRedacted))
     }
 
+    /// Refuses a series of backups that has lost a delta or a WAL chunk. The hint suggests reading
+    /// only up to the damage.
     fn require_complete_backup_series(&self) -> Result<(), Error> {
         let Some(last_intact_revision) = self.known_current_revision() else { return Ok(()) };
         let has_lost_deltas = self.highest_revision_lost_from_backup.is_some();
@@ -383,19 +381,16 @@ impl Input {
         }
 
         let damage = self.remarks().iter().filter(|finding| finding.severity == Severity::Damage);
-        let suggest_stopping_before_damage = match self.position_in_wal_archive() {
-            Some(continuous_archive) => {
-                let last_intact_raft_index = continuous_archive.index;
-                Hint::PiecesTo(last_intact_raft_index)
-            }
+        let hint = match self.position_in_wal_archive() {
+            Some(archive_position) => Hint::PiecesTo(archive_position.index),
             None => Hint::DeltasTo(last_intact_revision),
         };
-        Err(self.damage_error(damage.cloned().collect()).hint(suggest_stopping_before_damage))
+        Err(self.damage_error(damage.cloned().collect()).hint(hint))
     }
 
-    /// Refuses what [`Input::require_whole`] refuses, and a member whose db differs from its log. A
-    /// new digest would hide that for good. `reading` must be the options that the input was opened
-    /// with.
+    /// Refuses what [`Input::require_whole`] refuses, and a member whose db differs from its WAL,
+    /// because a copy with a new checksum would hide that for good. `reading` must be the options
+    /// that the input was opened with.
     pub(crate) fn require_complete_and_consistent(
         &self,
         reading: &Options,
@@ -458,10 +453,10 @@ impl Input {
         let (_, member_dir) = self.located().member.as_ref()?;
         let wal_dir = reading.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
         // This second read can fail although the first one succeeded.
-        datadir::raft_identity(&wal_dir).or_else(|| self.raft_identity_in_loaded_wal())
+        datadir::raft_identity(&wal_dir).or_else(|| self.loaded_wal_identity())
     }
 
-    fn raft_identity_in_loaded_wal(&self) -> Option<RaftIdentity> {
+    fn loaded_wal_identity(&self) -> Option<RaftIdentity> {
         let metadata = self.wal()?.metadata?;
         Some(RaftIdentity {
             member: MemberId(metadata.node_id()),
@@ -479,8 +474,8 @@ impl Input {
         Ok(member::RevisionBounds::from_key_space(&key_space))
     }
 
-    /// Returns raft's configuration by the log. Without a log, returns the db's copy in `meta`,
-    /// which is out of date after a restore.
+    /// Returns raft's configuration according to the WAL. Without a WAL, returns the db's copy in
+    /// `meta`, which is out of date after a restore.
     pub(crate) fn conf_state(&self, meta: &MetaRecords) -> Option<ConfState> {
         let from_wal =
             self.wal_replay().map(Report::applied_conf).filter(|conf| !conf.voters.is_empty());

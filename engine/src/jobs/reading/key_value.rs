@@ -60,16 +60,16 @@ impl KeyValue {
     }
 }
 
-/// Takes about `most_bytes` of `records`, and copies them with their values. Returns `None` if
+/// Takes about `max_bytes` of `records`, and copies them with their values. Returns `None` if
 /// there are no more.
 pub(crate) fn copy_batch<'a>(
     records: &mut dyn Iterator<Item = Result<Record<'a>, Error>>,
     values: ValueReader<'_>,
-    most_bytes: usize,
+    max_bytes: usize,
     progress: &dyn Progress,
 ) -> Result<Option<Vec<KeyValue>>, Error> {
-    let key_values = records.map(|record| record.map(key_value_with_mod_revision));
-    let batch = take_batch(key_values, most_bytes, |kv| kv.key.len() + values.len_bytes(kv.value))?;
+    let key_values = records.map(|record| record.map(key_value_of));
+    let batch = take_batch(key_values, max_bytes, |kv| kv.key.len() + values.len_bytes(kv.value))?;
     if batch.is_empty() {
         return Ok(None);
     }
@@ -82,12 +82,13 @@ pub(crate) fn copy_batch<'a>(
 
 /// Copies everything of a record except its value, which is not read.
 pub(crate) fn copy_without_value(record: Record<'_>, values: ValueReader<'_>) -> KeyValue {
-    let kv = key_value_with_mod_revision(record);
+    let kv = key_value_of(record);
     KeyValue { value_bytes: values.len_bytes(kv.value), ..KeyValue::copy_from(&kv, false) }
 }
 
-/// A tombstone stores only its key.
-fn key_value_with_mod_revision(record: Record<'_>) -> KeyValueRef<'_> {
+/// Returns the fields of `record`. A tombstone stores only its key, so its `mod_revision` is
+/// taken from the record's revision.
+fn key_value_of(record: Record<'_>) -> KeyValueRef<'_> {
     if record.key.tombstone {
         KeyValueRef { mod_revision: record.key.revision.main, ..record.kv }
     } else {

@@ -29,17 +29,16 @@ use crate::{
 /// # Errors
 /// One for which [`Error::is_out_of_memory`] is true, or else that of `work`.
 pub fn require_enough_memory<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    with_out_of_memory_as_root_cause(|| {
+    with_memory_watch(|| {
         let result = work()?;
         fail_if_memory_ran_out()?;
         Ok(result)
     })
 }
 
-/// For work that writes an output, whose success must therefore be reported.
-pub(crate) fn with_out_of_memory_as_root_cause<T>(
-    work: impl FnOnce() -> Result<T, Error>,
-) -> Result<T, Error> {
+/// Runs `work`, and replaces its error if memory ran out meanwhile. Unlike
+/// [`require_enough_memory`], this keeps a success, because `work` may have written an output.
+pub(crate) fn with_memory_watch<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     MemoryWatch::for_new_job().during(|| work().map_err(prefer_out_of_memory_error))
 }
 
@@ -52,6 +51,8 @@ pub(crate) fn fail_if_memory_ran_out() -> Result<(), Error> {
     }
 }
 
+/// Replaces `error` with the recorded lack of memory, unless it is an interruption or a fault of
+/// the system.
 fn prefer_out_of_memory_error(error: Error) -> Error {
     let has_own_cause = error.kind() == ErrorKind::Interrupted || SystemFault::of(&error).is_some();
     if has_own_cause { error } else { fail_if_memory_ran_out().err().unwrap_or(error) }

@@ -1,4 +1,4 @@
-//! What all jobs share: the opened input, a question about it, and the forms of an answer.
+//! The code that all jobs share: it opens an input, runs a query on it, and describes the result.
 
 pub(super) mod ask;
 pub(super) mod change;

@@ -8,7 +8,8 @@ use memchr::memmem;
 pub enum ShownValues {
     /// Every value.
     All,
-    /// All but those of Kubernetes Secrets, and of OpenShift's Routes and OAuth objects. Each omission is marked.
+    /// All but those of Kubernetes Secrets, and of OpenShift's Routes and OAuth objects. Each
+    /// omission is marked.
     ExceptSecrets,
     /// Only the lengths of the values.
     Lengths,
@@ -30,17 +31,19 @@ impl ShownValues {
     }
 }
 
-/// Whether a record may hold a Secret. The API server's prefix is unknown, and the value may be encrypted or damaged, so a
-/// suspicious key counts unless it is known to belong to another object.
+/// Whether a record may hold a Secret. The API server's prefix is unknown, and the value may be
+/// encrypted or damaged, so a suspicious key counts unless it is known to belong to another object.
 pub(crate) fn is_secret(key: &[u8], value: &[u8]) -> bool {
-    const PLACES: [&[u8]; 3] = [b"/secrets/", b"/openshift.io/routes/", b"/openshift.io/oauth/"];
+    const SECRET_PATHS: [&[u8]; 3] =
+        [b"/secrets/", b"/openshift.io/routes/", b"/openshift.io/oauth/"];
     /// How Kubernetes' protobuf encoding begins for `v1` and `Secret`.
     const ENCODED_SECRET: &[u8] = b"k8s\0\n\x0c\n\x02v1\x12\x06Secret";
-    let is_suspicious = || PLACES.iter().any(|place| memmem::find(key, place).is_some());
+    let is_suspicious = || SECRET_PATHS.iter().any(|path| memmem::find(key, path).is_some());
     value.starts_with(ENCODED_SECRET) || is_suspicious() && !is_other_object(key, value)
 }
 
-/// An example is a ConfigMap in the namespace `secrets`.
+/// Whether the record is known to hold an object that is not secret, such as a ConfigMap in the
+/// namespace `secrets`.
 #[cfg(feature = "search")]
 fn is_other_object(key: &[u8], value: &[u8]) -> bool {
     crate::kubernetes::kube::ObjectKey::of_record(key, value).is_some_and(|it| !it.is_secret())

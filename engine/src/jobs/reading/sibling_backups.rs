@@ -14,7 +14,8 @@ use crate::{
     jobs::Input,
 };
 
-/// The backups that the user probably means by the data dir or member dir at `path`.
+/// Returns the backups in the data dir of the member at `path`, if that member shows no write to
+/// any key. The user probably means one of them.
 pub(crate) fn backups_beside_empty_member(
     path: &Path,
     reading: &Options,
@@ -27,12 +28,11 @@ pub(crate) fn backups_beside_empty_member(
         return Vec::new();
     }
 
-    Input::open(path, reading, progress)
-        .map(|input| input.adjacent_backups_if_store_is_empty())
-        .unwrap_or_default()
+    Input::open(path, reading, progress).map(|input| input.backups_if_empty()).unwrap_or_default()
 }
 
-/// Returns the data dir itself if it cannot be listed.
+/// Lists the possible backups beside `member_dir`. Returns the data dir itself if it cannot be
+/// listed.
 fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<PathBuf> {
     if !member_dir.ends_with("member") {
         return Vec::new();
@@ -48,18 +48,18 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
 
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
 pub(crate) fn are_backup_files_the_only_data_in_data_dir(member: &Opened) -> bool {
-    let backups = member.adjacent_backups_if_store_is_empty();
+    let backups = member.backups_if_empty();
     // A directory may hold anything. It also stands for a data dir that cannot be listed.
-    let are_all_backups_single_files = !backups.iter().any(|path| path.is_dir());
-    if backups.is_empty() || !are_all_backups_single_files {
+    let are_all_files = !backups.iter().any(|path| path.is_dir());
+    if backups.is_empty() || !are_all_files {
         return false;
     }
 
     let may_hold_other_data = |file: &Entry| {
         let is_single_file = file.bytes.is_some();
         let is_backup = is_single_file && backups.contains(&file.path);
-        let was_set_aside_by_user = file.kind == EntryKind::DirMovedAsideByEtcdsnap;
-        file.may_hold_data() && !was_set_aside_by_user && !is_backup
+        let was_moved_aside = file.kind == EntryKind::DirMovedAsideByEtcdsnap;
+        file.may_hold_data() && !was_moved_aside && !is_backup
     };
     member
         .list_extra_files_in_data_dir(&Silent)
@@ -67,8 +67,9 @@ pub(crate) fn are_backup_files_the_only_data_in_data_dir(member: &Opened) -> boo
 }
 
 impl Opened {
-    /// The backups that the user probably means, because this member shows no write to any key.
-    pub(crate) fn adjacent_backups_if_store_is_empty(&self) -> Vec<PathBuf> {
+    /// Returns the backups beside this member if it shows no write to any key. The user probably
+    /// means one of them.
+    pub(crate) fn backups_if_empty(&self) -> Vec<PathBuf> {
         let Some((_, member_dir)) = &self.located().member else { return Vec::new() };
 
         const EMPTY_STORE_REVISION: i64 = 1;
@@ -81,7 +82,8 @@ impl Opened {
         possible_backups_beside(member_dir, &self.unpack_settings)
     }
 
-    /// Without a db, the state does not show whether keys were written.
+    /// Whether a WAL that was not applied shows that the member had keys, because it has a write or
+    /// a restore created it. Without a db, the state itself does not show that.
     fn unapplied_wal_implies_keys(&self) -> bool {
         let Some(raft_files) = self.raft_files() else { return false };
         let is_wal_applied = self.wal_replay().is_some();
@@ -99,11 +101,8 @@ impl Opened {
 impl Input {
     /// Refuses an empty store that has a backup beside it.
     pub(crate) fn refuse_empty_data_dir_mistaken_for_backup(&self) -> Result<(), Error> {
-        let backups: Vec<String> = self
-            .adjacent_backups_if_store_is_empty()
-            .iter()
-            .map(|path| path.display().to_string())
-            .collect();
+        let backups: Vec<String> =
+            self.backups_if_empty().iter().map(|path| path.display().to_string()).collect();
         if backups.is_empty() {
             return Ok(());
         }

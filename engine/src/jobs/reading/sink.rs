@@ -30,7 +30,7 @@ impl<T> Sink<T> for Vec<T> {
     }
 }
 
-/// A long answer.
+/// A long answer, which consists of a head and of the pieces that went to a [`Sink`].
 #[derive(Clone, Debug)]
 pub struct Long<H, S> {
     /// Facts that are known before the first piece.

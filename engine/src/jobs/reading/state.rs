@@ -22,7 +22,7 @@ pub enum Topic {
     Archive,
     /// Which files or deltas were read, left out or lost, a wrong checksum, and missing records.
     Data,
-    /// What was uncertain when a time became a revision.
+    /// Doubts that arose when the requested time was converted to a revision.
     Time,
     /// WAL entries that are lost or were not applied.
     Wal,
@@ -78,7 +78,8 @@ impl StateRead {
         state
     }
 
-    /// Records what was uncertain when the time in `reading` became a revision.
+    /// Records the warnings from converting the time in `reading` to a revision, in place of any
+    /// earlier ones.
     pub(crate) fn note_moment(&mut self, reading: &Options) {
         self.findings.retain(|(topic, _)| *topic != Topic::Time);
         self.add_findings(Topic::Time, reading.job.time_to_revision_warnings.iter().cloned());
@@ -105,6 +106,7 @@ impl StateRead {
         Self { path, ..Self::default() }
     }
 
+    /// Describes the files of `input`, with the findings about its archive and its WAL.
     fn of_files(input: &Input) -> Self {
         let mut state = Self {
             #[cfg(feature = "kube")]
@@ -117,7 +119,7 @@ impl StateRead {
             coverage: None,
             lacking: input.wal_damage(),
             may_be_cut: truncated_wal_warning(input).is_some(),
-            without_restored: count_deletes_and_conditional_txns_since_restore(input),
+            without_restored: count_dependent_requests(input),
             db_alone: input.member_files().is_none()
                 && (input.is_from_member_dir() || dir_with_wal_of(&input.located().path).is_some()),
             findings: Vec::new(),
@@ -130,12 +132,13 @@ impl StateRead {
         state
     }
 
+    /// Adds `new` after the existing findings of `topic`, which keeps the list ordered by topic.
     pub(crate) fn add_findings(&mut self, topic: Topic, new: impl IntoIterator<Item = Finding>) {
         let end = self.findings.partition_point(|(listed, _)| *listed <= topic);
         self.findings.splice(end..end, new.into_iter().map(|finding| (topic, finding)));
     }
 
-    /// For an answer that lists these findings itself.
+    /// Removes all findings, for an answer that lists them itself.
     pub(crate) fn clear_findings(&mut self) {
         self.findings.clear();
     }
@@ -145,8 +148,9 @@ impl StateRead {
         self.is_continuous
     }
 
-    /// Why the state may not be the one that the caller wants: records or WAL entries that are or
-    /// may be lost, parts that were not applied, and a moment that is uncertain or was not reached.
+    /// Returns the reasons why the state may not be the one that the caller wants: records or WAL
+    /// entries that are or may be lost, parts that were not applied, and a moment that is uncertain
+    /// or was not reached.
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = self.non_wal_findings();
         for finding in self.findings_about(Topic::Wal) {
@@ -164,23 +168,24 @@ impl StateRead {
         &self.findings
     }
 
-    /// The findings about one `topic`, including the notes.
+    /// Returns the findings about one `topic`, including the notes.
     pub fn findings_about(&self, topic: Topic) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(move |(own, _)| *own == topic).map(|(_, finding)| finding)
     }
 
+    /// Returns the findings about all topics but the WAL, without the notes.
     pub(crate) fn non_wal_findings(&self) -> Vec<Finding> {
         let findings = self.findings.iter().filter(|(topic, _)| *topic != Topic::Wal);
         let findings = findings.map(|(_, finding)| finding);
         findings.filter(|finding| finding.severity != Severity::Note).cloned().collect()
     }
 
+    /// Writes the JSON fields that every answer has about its input. Empty ones are omitted.
     pub(crate) fn serialize_findings<S: Serializer>(
         &self,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let unknown_length = None;
-        let mut json = serializer.serialize_map(unknown_length)?;
+        let mut json = serializer.serialize_map(None)?;
 
         let findings = self.findings();
         if !findings.is_empty() {
@@ -195,8 +200,8 @@ impl StateRead {
             json.serialize_entry("losses", losses_per_input)?;
         }
         if let Some(coverage) = &self.coverage {
-            let searched_history_per_input = std::slice::from_ref(coverage);
-            json.serialize_entry("coverage", searched_history_per_input)?;
+            let coverage_per_input = std::slice::from_ref(coverage);
+            json.serialize_entry("coverage", coverage_per_input)?;
         }
 
         json.end()
@@ -208,14 +213,15 @@ impl StateRead {
     }
 }
 
-/// Returns `None` unless the state lacks the restored keys, on which such requests may depend.
-fn count_deletes_and_conditional_txns_since_restore(input: &Input) -> Option<u64> {
+/// Counts the deletions and conditional transactions after a restore, which may depend on the
+/// restored keys. Returns `None` unless the state lacks those keys.
+fn count_dependent_requests(input: &Input) -> Option<u64> {
     let is_from_wal_alone = input.wal_replay()?.base == Base::Empty;
     if !is_from_wal_alone {
         return None;
     }
 
-    let raft_index_of_restore = input.wal()?.restored?;
+    let restore_index = input.wal()?.restored?;
     let wal = input.raft_files()?.as_log();
-    Some(wal.dependent_after(raft_index_of_restore))
+    Some(wal.dependent_after(restore_index))
 }

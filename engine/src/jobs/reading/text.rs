@@ -28,19 +28,19 @@ pub(crate) fn read_config_file(path: &Path) -> Result<String, Error> {
         return Err(invalid_file(format!("longer than 1 MiB, {EXPECTED}: check the path")));
     }
 
-    if let Some(valid_unicode_text) = edited::strict_text(&bytes) {
-        return Ok(valid_unicode_text);
+    if let Some(text) = edited::strict_text(&bytes) {
+        return Ok(text);
     }
-    decode_allowing_invalid_bytes_in_non_yaml_comments(&bytes).map_err(|line| {
+    decode_leniently(&bytes).map_err(|line| {
         invalid_file(format!(
             "line {line} is not UTF-8, {EXPECTED}: check the path, or save the file as UTF-8"
         ))
     })
 }
 
-/// Decodes a file of systemd, which takes any bytes in a comment. etcd and Kubernetes do not take
-/// them in YAML. The error is the number of a line that its program would refuse.
-fn decode_allowing_invalid_bytes_in_non_yaml_comments(bytes: &[u8]) -> Result<String, usize> {
+/// Decodes a file that is not valid Unicode. systemd accepts any bytes in a comment, but etcd and
+/// Kubernetes do not accept them in YAML. The error is the number of the first refused line.
+fn decode_leniently(bytes: &[u8]) -> Result<String, usize> {
     let text = edited::lossy_text(bytes);
     let is_systemd_file = matches!(Kind::of(&text), Some(Kind::Unit | Kind::Env));
     let is_yaml = !is_systemd_file && yaml::read(&text).is_ok_and(|document| document.is_object());

@@ -46,6 +46,8 @@ impl Change {
         Some(event)
     }
 
+    /// Describes the change in one line, with a remark in parentheses for each doubt and for an
+    /// ended lease.
     fn event_message(&self, key: &str) -> String {
         const UNKNOWN_VERSION: i64 = 0;
         let mut message = match (&self.record, self.r#type) {

@@ -77,7 +77,7 @@ impl<'a> VersionGapDetector<'a> {
 
         if !change.is_in_db {
             // The first versions of a key may be older than the WAL.
-            return previous.map_or(0, |previous| count_records_missing_between(previous, record));
+            return previous.map_or(0, |previous| count_missing_between(previous, record));
         }
         match self.scan_start_revision {
             Some(scan_start_revision) => {
@@ -124,7 +124,7 @@ pub(crate) fn count_missing_versions(
     history_complete_after: i64,
 ) -> u64 {
     if let Some(previous) = previous {
-        return count_records_missing_between(previous, record);
+        return count_missing_between(previous, record);
     }
     let Some(current) = KeyVersion::of_put_if_known(record) else { return 0 };
 
@@ -132,7 +132,9 @@ pub(crate) fn count_missing_versions(
     if are_all_versions_expected { current.count_earlier_puts() } else { 0 }
 }
 
-fn count_records_missing_between(previous: KeyVersion, record: &Record<'_>) -> u64 {
+/// Returns the minimum number of records between the `previous` put of a key and `record`. If
+/// the key was created again, that includes the tombstone.
+fn count_missing_between(previous: KeyVersion, record: &Record<'_>) -> u64 {
     const LOST_TOMBSTONE: u64 = 1;
 
     let Some(current) = KeyVersion::of_put_if_known(record) else { return 0 };
@@ -156,16 +158,11 @@ pub(crate) fn count_missing_versions_in_full_db_scan(
     record: &Record<'_>,
     compact_revision: i64,
 ) -> u64 {
-    let must_db_have_previous_version =
-        record.kv.version > 1 && record.key.revision.main > compact_revision;
-    let is_previous_version_lost = must_db_have_previous_version && previous.is_none();
+    let expects_previous = record.kv.version > 1 && record.key.revision.main > compact_revision;
+    let is_previous_lost = expects_previous && previous.is_none();
 
-    let missing_by_version_numbers = count_missing_versions(previous, record, compact_revision);
-    if is_previous_version_lost {
-        missing_by_version_numbers.max(1)
-    } else {
-        missing_by_version_numbers
-    }
+    let missing = count_missing_versions(previous, record, compact_revision);
+    if is_previous_lost { missing.max(1) } else { missing }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::{
     recovery::diagnose::truncated_wal_warning,
 };
 
-/// Everything that an answer about `opened` must say about its WAL.
+/// Returns all findings that an answer about `opened` must report about its WAL.
 pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
     let findings = [
         opened.wal_damage().map(|missing_entries| missing_entries.finding()),
@@ -21,7 +21,8 @@ pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-/// The keys of such a db may be readable, but they are older than the WAL.
+/// Reports a damaged db to which the WAL was not applied. Its keys may be readable, but they are
+/// older than the WAL.
 pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
     let wal_replay = opened.wal_replay();
     let is_unapplied = opened.db_state() == Some(DbState::Damaged)
@@ -32,6 +33,7 @@ pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
     is_unapplied.then(|| Finding::damage(Code::DbDamaged, Place::File, message))
 }
 
+/// Reports a state that was built from a WAL alone, although a restore created that WAL.
 fn missing_restored_db_finding(opened: &Opened) -> Option<Finding> {
     let is_from_wal_alone = opened.wal_replay()?.base == Base::Empty;
     let lacks_db = is_from_wal_alone && opened.wal()?.restored.is_some();
@@ -39,6 +41,7 @@ fn missing_restored_db_finding(opened: &Opened) -> Option<Finding> {
     lacks_db.then(|| Finding::damage(Code::RestoredLog, Place::File, message))
 }
 
+/// Reports the entries that the replay skipped because they follow a zeroed sector.
 fn skipped_entries_finding(opened: &Opened) -> Option<Finding> {
     let report = opened.wal_replay().filter(|report| report.unsynced > 0)?;
     let entries = counted(report.unsynced, "entry", "entries");

@@ -16,7 +16,7 @@ pub trait Words {
     fn refused(&self, _path: &Path, _error: &Error) {}
 }
 
-/// For a program without commands of its own: errors as they print, and tasks as data.
+/// Describes errors and tasks by their `Debug` output, for a program without commands of its own.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlainWords;
 

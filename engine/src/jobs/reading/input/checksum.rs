@@ -52,7 +52,7 @@ impl Input {
         progress: &dyn Progress,
     ) -> Result<Option<&Finding>, Interrupted> {
         if let Some(snapshot) = self.unchecked_snapshot() {
-            let damage = find_damage(&snapshot, is_checksum_right, progress)?;
+            let damage = find_checksum_damage(&snapshot, is_checksum_right, progress)?;
             self.as_originally_opened().read_cache.checksum_damage.get_or_init(|| damage);
         }
         Ok(self.known_checksum_damage())
@@ -95,9 +95,9 @@ impl Input {
         }
     }
 
-    /// Returns `None` if there is nothing left to check. A member's db has no checksum, and a
-    /// snapshot is checked before a WAL or a delta is applied to it. Each chunk of our compressed
-    /// format is checked when it is read.
+    /// Returns the snapshot if its checksum still has to be checked. A member's db has no checksum,
+    /// and a snapshot is checked before a WAL or a delta is applied to it. Each chunk of our
+    /// compressed format is checked when it is read.
     fn unchecked_snapshot(&self) -> Option<Image<'_>> {
         let opened = self.as_originally_opened();
         let unpacked = opened.unpacked();
@@ -112,7 +112,9 @@ impl Input {
     }
 }
 
-fn find_damage(
+/// Reports a checksum that is cut off or wrong. Hashes the snapshot only if `is_checksum_right`
+/// is `None`.
+fn find_checksum_damage(
     snapshot: &Image<'_>,
     is_checksum_right: Option<bool>,
     progress: &dyn Progress,

@@ -28,7 +28,8 @@ impl Input {
         }
     }
 
-    /// If a server uses the files, stopping it comes before any other way to handle damage.
+    /// Suggests stopping the server if the error is damage and a server uses the files. That step
+    /// comes before any other way to handle damage.
     pub(crate) fn add_stop_server_hint(&self, error: Error) -> Error {
         match error.kind() {
             ErrorKind::Damage if self.is_running() => error.hint(Hint::StopServer),
@@ -40,20 +41,19 @@ impl Input {
         Error::new(snapshot::Error::Damaged { findings }).at(&self.located().path)
     }
 
+    /// Builds the error for a WAL that could not be applied, with a hint that fits the `reason`.
     pub(super) fn wal_not_applied_error(&self, reason: &NotReplayed) -> Error {
         let path = &self.located().path;
 
         // An intact db would be the base of the replay, unless the caller has excluded it.
         let is_db_intact = self.db_state() == Some(DbState::Sound);
-        let replay_start_error = reason.boot();
-        if let Some(BootError::NoBase { start }) = replay_start_error
+        if let Some(BootError::NoBase { start }) = reason.boot()
             && is_db_intact
         {
             let message = format!(
                 "cannot rebuild the data from the WAL alone because the WAL begins after entry {start}"
             );
-            let suggest_searching_wal = Hint::Past;
-            return Error::refusal(message).at(path).hint(suggest_searching_wal);
+            return Error::refusal(message).at(path).hint(Hint::Past);
         }
 
         Error::new(reason.clone())
@@ -83,12 +83,14 @@ impl Input {
         if is_damage { error.hint(Hint::Salvage) } else { error }
     }
 
+    /// Builds the error for a file without a bbolt header. Its other pages show whether it is a
+    /// damaged db, possibly a disk image, or no db at all.
     fn missing_header_error(&self, cause: bolt::Error) -> Error {
         let error = Error::new(cause).at(&self.located().db);
         let pages = Pages::open(self.bytes());
-        let is_page_size_inferred_from_pages = matches!(pages.sizing(), Sizing::Voted);
+        let has_bolt_pages = matches!(pages.sizing(), Sizing::Voted);
 
-        if is_page_size_inferred_from_pages {
+        if has_bolt_pages {
             error.with_message_prefix("the start of the database is damaged").hint(Hint::Salvage)
         } else if pages.may_be_disk_image() {
             error
@@ -101,14 +103,13 @@ impl Input {
 
     /// Says what the file is instead of a database, if that is known.
     pub(super) fn other_file_type_error(&self) -> Option<Error> {
-        let non_db_file_type = datadir::foreign(self.bytes())?;
-        let is_wal_segment = non_db_file_type.is_segment();
+        let file_type = datadir::foreign(self.bytes())?;
+        let is_wal_segment = file_type.is_segment();
 
         let path = self.located().db.clone();
         let data_dir = datadir::data_dir_of(&path);
-        let error = Error::new(Cause::NotDatabase { file: non_db_file_type, path, data_dir });
-        let suggest_listing_wal_entries = Hint::Log;
-        Some(if is_wal_segment { error.hint(suggest_listing_wal_entries) } else { error })
+        let error = Error::new(Cause::NotDatabase { file: file_type, path, data_dir });
+        Some(if is_wal_segment { error.hint(Hint::Log) } else { error })
     }
 
     /// Adds the path and a hint to an error from reading the key space.
@@ -123,25 +124,20 @@ impl Input {
     }
 }
 
+/// The error for a member of which only the WAL is left. Its hint suggests searching that WAL.
 pub(crate) fn no_db_records_error() -> Error {
     let message = "without a db, the member's keys and its revision are unknown";
-    let suggest_searching_wal = Hint::Past;
-    Error::new(Cause::Incomplete(message.into())).hint(suggest_searching_wal)
+    Error::new(Cause::Incomplete(message.into())).hint(Hint::Past)
 }
 
+/// Chooses what to suggest if the WAL could not be applied. The default is to read the db alone.
 fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hint {
     let has_db_to_salvage = !matches!(db_state, Some(DbState::Missing | DbState::Blank));
 
-    let read_either_db_or_wal = Hint::DbOrLog;
-    let stop_at_another_raft_index = Hint::OtherEnd;
-
-    let replay_start_error = reason.boot();
-    match replay_start_error {
-        Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => {
-            read_either_db_or_wal
-        }
+    match reason.boot() {
+        Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => Hint::DbOrLog,
         Some(BootError::RestoredLog { .. }) => Hint::LogAlone,
-        Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => stop_at_another_raft_index,
+        Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => Hint::OtherEnd,
         Some(BootError::NoBase { .. }) if has_db_to_salvage => Hint::Salvage,
         Some(BootError::NoBase { .. }) => Hint::Doctor,
         Some(BootError::NoLog { .. }) => Hint::WalDirOrDbAlone,
@@ -151,14 +147,10 @@ fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hi
 
 /// Adds a hint to an error from opening `path`.
 pub(crate) fn explain_open_error(path: &Path, error: member::Error) -> Error {
-    let omit_wal_options = Hint::NoLogOptions;
-    let inspect_bbolt_pages = Hint::PagesOnly;
-    let list_points_in_time = Hint::Moments;
-
     let error = match error {
-        error @ member::Error::NoMember { .. } => Error::new(error).hint(omit_wal_options),
-        error @ member::Error::NotEtcd { .. } => Error::new(error).hint(inspect_bbolt_pages),
-        error @ member::Error::NoMoment { .. } => Error::new(error).hint(list_points_in_time),
+        error @ member::Error::NoMember { .. } => Error::new(error).hint(Hint::NoLogOptions),
+        error @ member::Error::NotEtcd { .. } => Error::new(error).hint(Hint::PagesOnly),
+        error @ member::Error::NoMoment { .. } => Error::new(error).hint(Hint::Moments),
         error @ member::Error::Unusable { .. } => Error::new(error).hint(Hint::Verify),
         member::Error::Archive { path, source } => Error::new(source).at(&path),
         member::Error::Locate(error) => error.into(),
@@ -179,6 +171,7 @@ pub(crate) fn archive_error_at<E: Into<archive::Error>>(path: &Path) -> impl Fn(
     move |error| explain_open_error(path, member::Error::from_archive_error(path, error.into()))
 }
 
+/// Builds the error for a file that changed, or could not be read, while it was in use.
 pub(crate) fn file_changed_error(path: &Path, cause: impl Into<Cause>) -> Error {
     let error =
         Error::new(cause).at(path).with_message_prefix("the data that was read cannot be trusted");

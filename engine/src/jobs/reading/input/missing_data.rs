@@ -1,7 +1,7 @@
 //! Notices lost data that the page check accepts, for the jobs that only read.
 //!
-//! bbolt opens a db with an emptied leaf or a torn meta page without a word, and its keys then
-//! seem never to have existed.
+//! bbolt opens a db with an emptied leaf or a torn meta page without an error, and the lost keys
+//! then seem never to have existed.
 
 use super::Input;
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
 };
 
 impl Input {
-    /// Why keys may be missing or outdated, as far as the queries so far have looked.
+    /// Returns the reasons why keys may be missing or outdated, as far as earlier queries have
+    /// looked for them.
     pub(crate) fn missing_data(&self) -> Vec<Finding> {
         let missing_records = self.read_cache.missing_records.get().cloned().flatten();
         // Jobs that do not rely on the pages, such as `check`, describe the meta pages themselves.
@@ -32,7 +33,8 @@ impl Input {
             return Ok(());
         }
 
-        // The entries of a WAL would fill an emptied last leaf, and take its revisions.
+        // Use the db from before the replay: replayed entries would take the revisions of an
+        // emptied last leaf, and so hide the gap.
         let db =
             if self.is_backup_series() { self.database().ok() } else { self.db_before_replay() };
         let mut missing = match db.map(|db| mvcc::find_missing_records(&Store::new(db), progress)) {
@@ -42,7 +44,8 @@ impl Input {
             Some(Err(_)) | None => None,
         };
 
-        // As in a verification, such a snapshot has everything that its member served.
+        // A repaired snapshot has everything that its member served, so a verification only warns
+        // too.
         if let Some(finding) = missing.as_mut().filter(|_| self.is_repaired(progress)) {
             finding.severity = Severity::Warning;
         }

@@ -11,7 +11,7 @@ impl Input {
             && self.wal_replay().is_none_or(|report| report.applied == 0)
     }
 
-    /// Keeps a job that knows nothing about the moment from answering with later data.
+    /// Refuses a requested moment if the job would ignore it, and so answer with later data.
     pub(crate) fn require_moment_followed(&self, reading: &Options) -> Result<(), Error> {
         if reading.job.follows_moment || self.ends_at_moment() {
             return Ok(());
@@ -20,7 +20,8 @@ impl Input {
     }
 }
 
-/// For a job that is about whole files, and cannot go back to an earlier state.
+/// Fails if `reading` has a moment. A job that describes whole files calls this, because it
+/// cannot go back to an earlier state.
 pub(crate) fn refuse_moment(reading: &Options) -> Result<(), Error> {
     match reading.moment {
         Some(_) => Err(Error::refusal(

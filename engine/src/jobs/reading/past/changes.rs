@@ -50,7 +50,8 @@ pub(crate) struct WalChangeDetails<'a> {
 }
 
 impl WalChangeDetails<'_> {
-    /// Assumes that the entry was committed, so it is also true for [`Outcome::PossiblyUncommitted`].
+    /// Whether the change happened, provided that its entry was committed. So this is also true for
+    /// [`Outcome::PossiblyUncommitted`].
     pub(crate) fn certainly_took_effect(&self) -> bool {
         self.request_outcome != Outcome::Unknown
     }
@@ -83,6 +84,7 @@ impl<'a> PastChange<'a> {
         Self { record, wal_details, estimated_upper_bound: None }
     }
 
+    /// Whether the change is listed before the db's records of `revision`.
     pub fn sorts_before(&self, revision: i64) -> bool {
         let next_revision =
             self.estimated_upper_bound.unwrap_or(self.wal_details.exclusive_max_revision);
@@ -145,23 +147,23 @@ impl<'a> WalHistory<'a> {
     ) -> Result<Self, Error> {
         let wal = WalChanges::read_and_cache_extent(input, progress)?;
         let (mut history, first_entry) =
-            collect_changes(&wal, last_index_of_requested_state(input), is_key_wanted, progress)?;
+            collect_changes(&wal, last_requested_index(input), is_key_wanted, progress)?;
         history.starts_from_empty_store = input.wal().is_some_and(WalFacts::can_rebuild_db);
 
         let is_db_intact = !input.has_holes();
         history.is_db_damaged = !is_db_intact;
         if is_db_intact {
             let applied_index = input.wal_replay().map_or(u64::MAX, |replay| replay.applied_to());
-            history.drop_changes_stored_in_db(key_space.compact_revision(), applied_index);
+            history.drop_changes_in_db(key_space.compact_revision(), applied_index);
         }
         if wal.ends_before_db() {
-            history.estimate_missing_revision_upper_bounds(key_space.current_revision());
+            history.estimate_upper_bounds(key_space.current_revision());
         }
 
         // Without its revision, a change cannot be matched reliably with its record in the db.
         let may_duplicate_db_records = !is_db_intact
             && !input.is_wal_only()
-            && history.may_have_change_of_unknown_revision_after(key_space.compact_revision());
+            && history.has_unproven_change_after(key_space.compact_revision());
         let has_gap = history.has_missing_entries()
             || wal.ends_before_db()
             || input.wal_replay().is_some_and(|replay| replay.ends_at_damage());
@@ -176,8 +178,9 @@ impl<'a> WalHistory<'a> {
         Ok(history)
     }
 
-    /// An intact db has every change after its compaction, with a revision.
-    fn drop_changes_stored_in_db(&mut self, compact_revision: i64, applied_index: u64) {
+    /// Drops the changes that an intact db has too: the applied ones after its compaction. The db's
+    /// records always have a revision.
+    fn drop_changes_in_db(&mut self, compact_revision: i64, applied_index: u64) {
         self.changes.retain(|change| {
             let may_be_compacted = change.wal_details.exclusive_min_revision < compact_revision;
             let is_unapplied = change.wal_details.index > applied_index;
@@ -185,7 +188,8 @@ impl<'a> WalHistory<'a> {
         });
     }
 
-    fn may_have_change_of_unknown_revision_after(&self, revision: i64) -> bool {
+    /// Whether a change whose revision is unknown may be later than `revision`.
+    fn has_unproven_change_after(&self, revision: i64) -> bool {
         self.changes.iter().any(|change| {
             let is_revision_unknown = change.record.key.revision.main == 0;
             is_revision_unknown && change.wal_details.exclusive_max_revision > revision
@@ -199,7 +203,7 @@ impl<'a> WalHistory<'a> {
     /// Places the changes that no proven revision follows, for a db that has applied all of them
     /// and ends at `db_revision`. Each comes directly after the newest revision that a client had
     /// seen by then. That only decides the order of the rows.
-    fn estimate_missing_revision_upper_bounds(&mut self, db_revision: i64) {
+    fn estimate_upper_bounds(&mut self, db_revision: i64) {
         let mut highest_earlier_revision = 0;
 
         for change in &mut self.changes {
@@ -208,10 +212,8 @@ impl<'a> WalHistory<'a> {
 
             // A client can compare with any number, even one that the store had not reached.
             let is_plausible = |revision: &i64| *revision < db_revision;
-            if let Some(revision_read_by_client) =
-                details.mod_revision_required_by_txn.filter(is_plausible)
-            {
-                highest_earlier_revision = highest_earlier_revision.max(revision_read_by_client);
+            if let Some(seen_revision) = details.mod_revision_required_by_txn.filter(is_plausible) {
+                highest_earlier_revision = highest_earlier_revision.max(seen_revision);
             }
 
             let lacks_upper_bound = details.exclusive_max_revision == i64::MAX;
@@ -261,15 +263,15 @@ impl<'a> WalHistory<'a> {
     }
 }
 
-/// The last entry that belongs to the requested state. Returns `None` if damage has ended that
-/// state, because the readable entries after damage are evidence too.
-pub(crate) fn last_index_of_requested_state(opened: &Opened) -> Option<u64> {
+/// Returns the raft index of the last entry of the requested state. Returns `None` if damage has
+/// ended that state, because the readable entries after damage are evidence too.
+pub(crate) fn last_requested_index(opened: &Opened) -> Option<u64> {
     let replay = opened.wal_replay()?;
     let is_damaged = opened.has_holes() || replay.ends_at_damage();
     if is_damaged { None } else { Some(replay.applied_to()) }
 }
 
-/// Returns whether `key` is before the end of a range, as etcd's API writes it.
+/// Returns whether `key` is before `range_end`. As in etcd's API, a single zero byte means no end.
 pub(crate) fn is_before_range_end(key: &[u8], range_end: &[u8]) -> bool {
     let is_unbounded = range_end == [0];
     is_unbounded || key < range_end

@@ -36,6 +36,8 @@ pub(super) struct FirstEntry {
     pub write_time: Bounds,
 }
 
+/// Collects the changes of the wanted keys up to the entry `last_index`, and returns them with
+/// the first entry. Requests are decoded in parallel, one batch at a time.
 pub(super) fn collect_changes<'a>(
     wal: &WalChanges<'a>,
     last_index: Option<u64>,
@@ -57,8 +59,8 @@ pub(super) fn collect_changes<'a>(
 
         for request in requests {
             let is_after_last_index = last_index.is_some_and(|last| request.index > last);
-            let was_replaced_by_later_leader = request.outcome == Outcome::Overruled;
-            if !was_replaced_by_later_leader && !is_after_last_index {
+            let was_overruled = request.outcome == Outcome::Overruled;
+            if !was_overruled && !is_after_last_index {
                 first_entry.get_or_insert(FirstEntry {
                     index: request.index,
                     write_time: request.write_time_bounds,
@@ -71,6 +73,8 @@ pub(super) fn collect_changes<'a>(
     Ok((collector.history, first_entry))
 }
 
+/// Drops the writes that changed nothing, and the keys that are not wanted. A range deletion or
+/// a revoked lease stays, because it may have removed keys that it cannot name.
 fn retain_relevant_writes<'a>(request: &mut Request<'a>, is_key_wanted: &dyn Fn(&'a [u8]) -> bool) {
     request.writes.retain_mut(|write| {
         write.removed.retain(|removed| is_key_wanted(removed.key));
@@ -80,7 +84,7 @@ fn retain_relevant_writes<'a>(request: &mut Request<'a>, is_key_wanted: &dyn Fn(
     });
 }
 
-/// Takes the requests of a WAL in order.
+/// Takes the requests of a WAL in order, and builds a [`WalHistory`] from them.
 #[derive(Default)]
 struct ChangeCollector<'a> {
     history: WalHistory<'a>,
@@ -89,36 +93,40 @@ struct ChangeCollector<'a> {
     last_entry_time: Option<Time>,
     position_among_same_time_entries: u64,
     last_known_revision: i64,
-    /// An index into the changes. No request with a known revision follows those from here on yet.
-    first_change_without_max_revision: usize,
+    /// The position of the first change that no request with a known revision follows yet.
+    first_unbounded_change: usize,
     /// The keys that may exist, each with its lease if that is certain.
-    lease_by_possibly_live_key: BTreeMap<&'a [u8], Option<i64>>,
+    live_key_leases: BTreeMap<&'a [u8], Option<i64>>,
     /// The keys that were put with each lease, or with an unknown one.
     keys_by_lease: HashMap<Option<i64>, Vec<&'a [u8]>>,
 }
 
 impl<'a> ChangeCollector<'a> {
+    /// Adds the writes of `request`. If its revision is known, that also bounds the revisions of
+    /// the changes before and after it.
     fn add_request(&mut self, request: &Request<'a>) {
         self.track_index_and_time(request);
         if let Some(revision) = request.revision {
-            self.set_max_revision_of_earlier_changes(revision);
-            self.record_revision_created_by(request, revision);
+            self.bound_earlier_changes(revision);
+            self.record_revision(request, revision);
         }
 
         let is_branch_unknown = request.branch.is_none();
-        let is_undecided_txn_with_failure_writes = is_branch_unknown
+        let has_rival_branches = is_branch_unknown
             && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
         for write in &request.writes {
-            let details = self.describe_write(request, write, is_undecided_txn_with_failure_writes);
+            let details = self.describe_write(request, write, has_rival_branches);
             self.add_write(write, request.revision.unwrap_or(UNKNOWN_REVISION), details);
         }
 
         if let Some(revision) = request.revision {
             self.last_known_revision = revision;
-            self.first_change_without_max_revision = self.history.changes.len();
+            self.first_unbounded_change = self.history.changes.len();
         }
     }
 
+    /// Starts a new gapless part if entries are missing before `request`, and counts the
+    /// consecutive entries that have the same earliest time.
     fn track_index_and_time(&mut self, request: &Request<'a>) {
         let expected_index = self.last_index.and_then(|index| index.checked_add(1));
         let starts_new_part = expected_index != Some(request.index);
@@ -136,13 +144,16 @@ impl<'a> ChangeCollector<'a> {
         self.last_entry_time = time;
     }
 
-    fn set_max_revision_of_earlier_changes(&mut self, exclusive_max_revision: i64) {
-        for change in self.history.changes.iter_mut().skip(self.first_change_without_max_revision) {
+    /// Sets the upper bound of the revision for the changes that have none yet.
+    fn bound_earlier_changes(&mut self, exclusive_max_revision: i64) {
+        for change in self.history.changes.iter_mut().skip(self.first_unbounded_change) {
             change.wal_details.exclusive_max_revision = exclusive_max_revision;
         }
     }
 
-    fn record_revision_created_by(&mut self, request: &Request<'a>, revision: i64) {
+    /// Records the time and the request of a proven `revision`, and extends the current gapless
+    /// part to it.
+    fn record_revision(&mut self, request: &Request<'a>, revision: i64) {
         let history = &mut self.history;
         history
             .revision_times
@@ -163,20 +174,22 @@ impl<'a> ChangeCollector<'a> {
         }
     }
 
+    /// Returns the details that all changes of `write` share. `has_rival_branches` means that it
+    /// is unknown which branch of the transaction ran, and that its failure branch has writes.
     fn describe_write(
         &self,
         request: &Request<'a>,
         write: &Write<'a>,
-        is_undecided_txn_with_failure_writes: bool,
+        has_rival_branches: bool,
     ) -> WalChangeDetails<'a> {
-        let has_certainly_changed_store = write.effect == EffectOnKeys::Changed;
-        let outcome = if has_certainly_changed_store { request.outcome } else { Outcome::Unknown };
+        let is_certain = write.effect == EffectOnKeys::Changed;
+        let outcome = if is_certain { request.outcome } else { Outcome::Unknown };
 
         let undecided_nested_txn =
             if write.effect == EffectOnKeys::Unknown { write.nested } else { None };
         let branch_if_undecided = match undecided_nested_txn {
             Some(nested) => Some(nested.branch),
-            None if is_undecided_txn_with_failure_writes => write.branch,
+            None if has_rival_branches => write.branch,
             None => None,
         };
 
@@ -202,40 +215,39 @@ impl<'a> ChangeCollector<'a> {
         }
     }
 
+    /// Adds a change for each key that `write` has or may have changed.
     fn add_write(&mut self, write: &Write<'a>, main_revision: i64, details: WalChangeDetails<'a>) {
-        let revision_with = |sub: Option<i64>| Revision {
+        let revision_with_sub = |sub: Option<i64>| Revision {
             main: main_revision,
             sub: sub.unwrap_or(UNKNOWN_SUB_REVISION),
         };
 
         match write.kind {
-            WriteKind::Put => self.add_put(write, revision_with(write.sub), details),
-            WriteKind::Delete => self.add_deletion(write.key, revision_with(write.sub), details),
+            WriteKind::Put => self.add_put(write, revision_with_sub(write.sub), details),
+            WriteKind::Delete => {
+                self.add_deletion(write.key, revision_with_sub(write.sub), details)
+            }
             WriteKind::DeleteRange | WriteKind::RevokeLease => {
                 // A comparison is about one key, and says nothing about the other keys.
                 let details = WalChangeDetails { mod_revision_required_by_txn: None, ..details };
                 for removed in &write.removed {
-                    self.add_deletion(removed.key, revision_with(removed.sub), details);
+                    self.add_deletion(removed.key, revision_with_sub(removed.sub), details);
                 }
 
-                let is_unknown_whether_anything_was_deleted = write.effect == EffectOnKeys::Unknown;
-                if write.may_remove_others || is_unknown_whether_anything_was_deleted {
+                let is_effect_unknown = write.effect == EffectOnKeys::Unknown;
+                if write.may_remove_others || is_effect_unknown {
                     let uncertain =
                         WalChangeDetails { request_outcome: Outcome::Unknown, ..details };
-                    let unknown_sub_revision = None;
-                    self.add_keys_possibly_deleted_by_range_or_lease(
-                        write,
-                        revision_with(unknown_sub_revision),
-                        uncertain,
-                    );
+                    self.add_possible_deletions(write, revision_with_sub(None), uncertain);
                 }
             }
         }
     }
 
+    /// Adds a put, and remembers its key and lease for later deletions that cannot name their keys.
     fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: WalChangeDetails<'a>) {
         let certain_lease = if details.certainly_took_effect() { write.lease } else { None };
-        self.lease_by_possibly_live_key.insert(write.key, certain_lease);
+        self.live_key_leases.insert(write.key, certain_lease);
         let may_have_lease = write.lease != Some(NO_LEASE);
         if may_have_lease {
             self.keys_by_lease.entry(write.lease).or_default().push(write.key);
@@ -263,7 +275,7 @@ impl<'a> ChangeCollector<'a> {
 
     fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: WalChangeDetails<'a>) {
         if details.certainly_took_effect() {
-            self.lease_by_possibly_live_key.remove(key);
+            self.live_key_leases.remove(key);
         }
 
         let kv = KeyValueRef { key, ..KeyValueRef::default() };
@@ -271,8 +283,9 @@ impl<'a> ChangeCollector<'a> {
         self.history.changes.push(PastChange::new(tombstone, details));
     }
 
-    /// Adds one for each key that a range deletion or the end of a lease may have removed.
-    fn add_keys_possibly_deleted_by_range_or_lease(
+    /// Adds a deletion for each known key that a range deletion or the end of a lease may have
+    /// removed. For a range, one more change stands for the keys that are not known.
+    fn add_possible_deletions(
         &mut self,
         write: &Write<'a>,
         revision: Revision,
@@ -284,35 +297,35 @@ impl<'a> ChangeCollector<'a> {
 
         let is_range_empty = !is_before_range_end(write.key, write.range_end);
         let affected_keys = if details.revokes_lease {
-            self.take_keys_possibly_attached_to(write.lease)
+            self.take_lease_keys(write.lease)
         } else if is_range_empty {
             Vec::new()
         } else {
             let known_keys = self.live_keys_in_range(write.key, write.range_end);
-            let placeholder_for_unknown_keys =
-                WalChangeDetails { range_end: write.range_end, ..details };
-            self.add_deletion(write.key, revision, placeholder_for_unknown_keys);
+            let range_details = WalChangeDetails { range_end: write.range_end, ..details };
+            self.add_deletion(write.key, revision, range_details);
             known_keys
         };
 
         for key in affected_keys {
             // One possible deletion leaves the key in doubt until its next put, so later ones add
             // nothing.
-            let is_first_possible_deletion = self.lease_by_possibly_live_key.remove(key).is_some();
+            let is_first_possible_deletion = self.live_key_leases.remove(key).is_some();
             if is_first_possible_deletion {
                 self.add_deletion(key, revision, details);
             }
         }
     }
 
-    fn take_keys_possibly_attached_to(&mut self, lease: Option<i64>) -> Vec<&'a [u8]> {
+    /// Takes the keys out of `keys_by_lease` whose last put has `lease` or an uncertain lease.
+    fn take_lease_keys(&mut self, lease: Option<i64>) -> Vec<&'a [u8]> {
         const UNKNOWN_LEASE: Option<i64> = None;
 
         let mut keys = self.keys_by_lease.remove(&lease).unwrap_or_default();
         keys.extend(self.keys_by_lease.remove(&UNKNOWN_LEASE).unwrap_or_default());
 
         keys.retain(|key| {
-            let current_lease = self.lease_by_possibly_live_key.get(key);
+            let current_lease = self.live_key_leases.get(key);
             current_lease == Some(&lease) || current_lease == Some(&UNKNOWN_LEASE)
         });
         keys
@@ -321,8 +334,7 @@ impl<'a> ChangeCollector<'a> {
     fn live_keys_in_range(&self, start: &'a [u8], range_end: &'a [u8]) -> Vec<&'a [u8]> {
         let is_open_ended = range_end == [0];
         let upper_bound = if is_open_ended { Unbounded } else { Excluded(range_end) };
-        let entries =
-            self.lease_by_possibly_live_key.range::<&[u8], _>((Included(start), upper_bound));
+        let entries = self.live_key_leases.range::<&[u8], _>((Included(start), upper_bound));
         entries.map(|(key, _)| *key).collect()
     }
 }

@@ -27,7 +27,8 @@ impl<'p, 'a> MergedChange<'p, 'a> {
         self.wal_details_if_not_in_db().is_none_or(WalChangeDetails::certainly_took_effect)
     }
 
-    /// When the change was written. For compacted revisions, the WAL has closer bounds than the db.
+    /// Returns when the change was written. If both the db and the WAL have it, their bounds are
+    /// intersected, because the WAL has closer ones for compacted revisions.
     pub(crate) fn write_time_bounds(
         &self,
         db_bounds_of_revision: impl FnOnce(i64) -> Bounds,
@@ -46,6 +47,7 @@ impl<'p, 'a> MergedChange<'p, 'a> {
     }
 }
 
+/// Returns the times that both bounds allow, or `None` if they contradict each other.
 fn intersect_time_bounds(first: Bounds, second: Bounds) -> Option<Bounds> {
     let not_before =
         first.not_before.into_iter().chain(second.not_before).max_by_key(|bound| bound.time);
@@ -64,15 +66,17 @@ pub(crate) struct ChangeMerger<'p, 'a> {
     wal_changes: &'p [PastChange<'a>],
     next_position: usize,
     is_also_in_db: Vec<bool>,
-    position_by_revision_and_key: HashMap<(i64, &'a [u8]), usize>,
+    /// The single-key changes with a proven revision, by that revision and their key.
+    position_by_record: HashMap<(i64, &'a [u8]), usize>,
     last_position_by_key: HashMap<&'a [u8], usize>,
     is_db_damaged: bool,
 }
 
 impl<'p, 'a> ChangeMerger<'p, 'a> {
+    /// Indexes the changes of `wal_history`, so that they can be matched with records of the db.
     pub(crate) fn new(wal_history: &'p WalHistory<'a>) -> Self {
         let wal_changes = &wal_history.changes;
-        let mut position_by_revision_and_key = HashMap::new();
+        let mut position_by_record = HashMap::new();
         let mut last_position_by_key = HashMap::new();
 
         for (position, change) in wal_changes.iter().enumerate() {
@@ -81,7 +85,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
             let is_revision_proven = revision > 0;
             let affects_single_key = change.wal_details.range_end.is_empty();
             if is_revision_proven && affects_single_key {
-                position_by_revision_and_key.insert((revision, key), position);
+                position_by_record.insert((revision, key), position);
             }
             last_position_by_key.insert(key, position);
         }
@@ -103,7 +107,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
             wal_changes,
             next_position: 0,
             is_also_in_db: vec![false; wal_changes.len()],
-            position_by_revision_and_key,
+            position_by_record,
             last_position_by_key,
             is_db_damaged: wal_history.is_db_damaged,
         }
@@ -116,7 +120,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
     ) -> Vec<MergedChange<'p, 'a>> {
         let mut merged = Vec::new();
         for record in db_records {
-            self.emit_wal_changes_before(record.key.revision.main, &mut merged);
+            self.emit_before_revision(record.key.revision.main, &mut merged);
             let wal_details = self.mark_matching_wal_change(&record, &mut merged);
             merged.push(MergedChange { record, wal_details, is_in_db: true });
         }
@@ -126,17 +130,18 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
     /// Returns the changes of the WAL after the last record.
     pub(crate) fn remaining_wal_changes(&mut self) -> Vec<MergedChange<'p, 'a>> {
         let mut merged = Vec::new();
-        self.emit_wal_changes_before(i64::MAX, &mut merged);
+        self.emit_before_revision(i64::MAX, &mut merged);
         merged
     }
 
-    fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<MergedChange<'p, 'a>>) {
+    fn emit_before_revision(&mut self, revision: i64, merged: &mut Vec<MergedChange<'p, 'a>>) {
         let pending = self.wal_changes.iter().skip(self.next_position);
         let count = pending.take_while(|change| change.sorts_before(revision)).count();
-        self.emit_wal_changes_up_to(self.next_position + count, merged);
+        self.emit_up_to(self.next_position + count, merged);
     }
 
-    fn emit_wal_changes_up_to(&mut self, end: usize, merged: &mut Vec<MergedChange<'p, 'a>>) {
+    /// Advances to the position `end`, and appends the changes that the db lacks to `merged`.
+    fn emit_up_to(&mut self, end: usize, merged: &mut Vec<MergedChange<'p, 'a>>) {
         for change in self.wal_changes.get(self.next_position..end).unwrap_or_default() {
             let is_only_in_wal = self.is_also_in_db.get(self.next_position) == Some(&false);
             if is_only_in_wal {
@@ -150,20 +155,21 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
         }
     }
 
-    /// Marks the change that wrote `db_record`, and returns it if that is proven.
+    /// Marks the change that wrote `db_record`, so that it is not listed twice. Returns its details
+    /// only if its revision proves the match.
     fn mark_matching_wal_change(
         &mut self,
         db_record: &Record<'a>,
         merged: &mut Vec<MergedChange<'p, 'a>>,
     ) -> Option<&'p WalChangeDetails<'a>> {
-        let are_all_wal_changes_emitted = self.next_position == self.wal_changes.len();
-        if are_all_wal_changes_emitted {
+        let is_exhausted = self.next_position == self.wal_changes.len();
+        if is_exhausted {
             return None;
         }
 
         let key = db_record.kv.key;
         let revision = db_record.key.revision.main;
-        if let Some(&position) = self.position_by_revision_and_key.get(&(revision, key)) {
+        if let Some(&position) = self.position_by_record.get(&(revision, key)) {
             *self.is_also_in_db.get_mut(position)? = true;
             return self.wal_changes.get(position).map(|change| &change.wal_details);
         }
@@ -178,13 +184,14 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
         if is_likely && could_have_written(last_change, db_record) {
             *self.is_also_in_db.get_mut(last_position)? = true;
             if !took_effect {
-                self.emit_wal_changes_up_to(last_position, merged);
+                self.emit_up_to(last_position, merged);
             }
         }
         None
     }
 }
 
+/// Whether `change` has the content of `db_record`, and can have its revision.
 fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
     let PastChange { record, wal_details, .. } = change;
     let revision = db_record.key.revision.main;
@@ -194,6 +201,6 @@ fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
     has_same_content(record, db_record) && is_revision_possible
 }
 
-fn has_same_content(one: &Record<'_>, other: &Record<'_>) -> bool {
-    one.key.tombstone == other.key.tombstone && one.kv.value == other.kv.value
+fn has_same_content(first: &Record<'_>, second: &Record<'_>) -> bool {
+    first.key.tombstone == second.key.tombstone && first.kv.value == second.kv.value
 }

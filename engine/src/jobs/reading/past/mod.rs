@@ -10,9 +10,7 @@ mod merge;
 mod period;
 mod value;
 
-pub(crate) use changes::{
-    WalChangeDetails, WalHistory, is_before_range_end, last_index_of_requested_state,
-};
+pub(crate) use changes::{WalChangeDetails, WalHistory, is_before_range_end, last_requested_index};
 pub(crate) use merge::{ChangeMerger, MergedChange};
 pub use period::WalPeriod;
 pub(crate) use period::{

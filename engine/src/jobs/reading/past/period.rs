@@ -42,8 +42,8 @@ pub(crate) struct SearchedRevisions {
 }
 
 impl SearchedRevisions {
-    /// `requested` is the revision of the question, where 0 is the latest, and `revision_in_db` the
-    /// one at which the db was read.
+    /// Returns the revisions to report. `requested` is the revision of the query, where 0 is the
+    /// latest, and `revision_in_db` the one at which the db was read.
     pub(crate) fn for_request(
         input: &Input,
         key_space: &KeySpace<'_>,
@@ -78,8 +78,7 @@ pub(crate) fn nearest_revision_readable_from_db(
             Ok(key_space.compact_revision())
         }
         Err(error @ mvcc::Error::Compacted { .. }) if has_wal => {
-            let suggest_searching_wal = Hint::Past;
-            Err(input.add_context_to_mvcc_error(error).hint(suggest_searching_wal))
+            Err(input.add_context_to_mvcc_error(error).hint(Hint::Past))
         }
         Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && input.has_holes() => {
             Ok(key_space.current_revision())
@@ -103,13 +102,13 @@ pub(crate) struct ChangeFilter {
 pub(crate) struct TimeCutoff {
     time: Time,
     /// Whether to list only the changes that are certainly earlier.
-    excludes_possibly_later_changes: bool,
-    max_revision_of_db_records: i64,
+    is_strict: bool,
+    max_db_revision: i64,
 }
 
 impl TimeCutoff {
-    /// Returns `None` unless `reading` has a time that
-    /// [`select_until`](crate::jobs::at::select_until) has left to the job.
+    /// Returns the cutoff for the time in `reading`, if
+    /// [`select_until`](crate::jobs::at::select_until) has left that time to the job.
     pub(crate) fn for_damaged_input(
         input: &Input,
         reading: &Options,
@@ -128,30 +127,30 @@ impl TimeCutoff {
                 let newest_possibly_written = clock.newest_by(time);
                 Some(Self {
                     time,
-                    excludes_possibly_later_changes: false,
-                    max_revision_of_db_records: newest_possibly_written
-                        .unwrap_or(INCLUDE_ALL_REVISIONS),
+                    is_strict: false,
+                    max_db_revision: newest_possibly_written.unwrap_or(INCLUDE_ALL_REVISIONS),
                 })
             }
             Moment::Before(time) => {
                 let newest_certainly_written = clock.known_by(time);
                 Some(Self {
                     time,
-                    excludes_possibly_later_changes: true,
-                    max_revision_of_db_records: newest_certainly_written
-                        .unwrap_or(INCLUDE_NO_REVISION),
+                    is_strict: true,
+                    max_db_revision: newest_certainly_written.unwrap_or(INCLUDE_NO_REVISION),
                 })
             }
             Moment::Revision(_) => None,
         }
     }
 
+    /// Whether `change` is early enough. A record of the db is judged by its revision, and any
+    /// other change by the time of its WAL entry.
     fn includes(&self, change: &MergedChange<'_, '_>) -> bool {
         let Some(wal_details) = change.wal_details_if_not_in_db() else {
-            return change.record.key.revision.main <= self.max_revision_of_db_records;
+            return change.record.key.revision.main <= self.max_db_revision;
         };
 
-        if self.excludes_possibly_later_changes {
+        if self.is_strict {
             wal_details.write_time.not_after.is_some_and(|latest| latest.time <= self.time)
         } else {
             wal_details.write_time.not_before.is_none_or(|earliest| earliest.time <= self.time)
@@ -206,7 +205,7 @@ impl WalHistory<'_> {
         Some(first_later.revision.saturating_sub(1))
     }
 
-    /// Returns when `revision` was written, by the nearest proven revisions.
+    /// Returns when `revision` was written, judging by the nearest proven revisions.
     pub(crate) fn write_time_bounds(&self, revision: i64) -> Bounds {
         let earlier = self.revision_times.iter().rfind(|proven| proven.revision <= revision);
         let later = self.revision_times.iter().find(|proven| proven.revision >= revision);

@@ -31,11 +31,12 @@ impl<'a> WalHistory<'a> {
                 "cannot determine the state of {} at revision {revision}: {reason}",
                 visible(key)
             );
-            let suggest_listing_versions_in_wal = Hint::PastVersions;
-            Error::refusal(message).hint(suggest_listing_versions_in_wal)
+            Error::refusal(message).hint(Hint::PastVersions)
         })
     }
 
+    /// Finds the state of `key` at `revision` from the last change that certainly took effect by
+    /// then. The error says why the WAL does not prove that state.
     fn record_from_wal(&self, key: &[u8], revision: i64) -> Result<Option<Record<'a>>, String> {
         let changes_of_key: Vec<_> =
             self.changes.iter().filter(|change| affects_key(change, key)).collect();
@@ -51,11 +52,13 @@ impl<'a> WalHistory<'a> {
         let next_change = later_changes.first().copied();
         match earlier_changes.last() {
             Some(last_change) => self.record_left_by(last_change, revision),
-            None if self.is_unwritten_key_certainly_absent_at(revision, next_change) => Ok(None),
-            None => Err(self.explain_absence_of_writes().to_owned()),
+            None if self.is_certainly_absent(revision, next_change) => Ok(None),
+            None => Err(self.no_writes_reason().to_owned()),
         }
     }
 
+    /// Returns the record that `last_change` wrote, or `None` for a deletion. Fails if changes up
+    /// to `revision` may be missing after it, or if its value or lease is unknown.
     fn record_left_by(
         &self,
         last_change: &PastChange<'a>,
@@ -64,7 +67,7 @@ impl<'a> WalHistory<'a> {
         let PastChange { record, wal_details, .. } = last_change;
         let index = wal_details.index;
 
-        if !self.is_wal_gapless_up_to(wal_details.wal_part_index, revision) {
+        if !self.part_reaches(wal_details.wal_part_index, revision) {
             return Err(format!("the WAL may be missing changes after entry {index}"));
         }
         if wal_details.is_value_unknown || wal_details.is_lease_unknown {
@@ -76,7 +79,7 @@ impl<'a> WalHistory<'a> {
         Ok((!record.key.tombstone).then_some(*record))
     }
 
-    fn explain_absence_of_writes(&self) -> &'static str {
+    fn no_writes_reason(&self) -> &'static str {
         if self.has_missing_entries() {
             "some WAL entries are missing, and the others contain no writes to the key up to that revision"
         } else {
@@ -86,18 +89,18 @@ impl<'a> WalHistory<'a> {
 
     /// Returns whether the WAL has every change from the empty store up to `revision`.
     pub(crate) fn has_all_changes_up_to(&self, revision: i64) -> bool {
-        let first_wal_part = 0;
-        self.starts_from_empty_store && self.is_wal_gapless_up_to(first_wal_part, revision)
+        self.starts_from_empty_store && self.part_reaches(0, revision)
     }
 
-    fn is_wal_gapless_up_to(&self, wal_part_index: usize, revision: i64) -> bool {
+    /// Whether the given gapless part of the WAL has a proven revision of at least `revision`.
+    fn part_reaches(&self, wal_part_index: usize, revision: i64) -> bool {
         self.gapless_wal_parts
             .get(wal_part_index)
             .is_some_and(|wal_part| wal_part.last_revision >= Some(revision))
     }
 
-    /// For a key that the WAL does not write up to `revision`.
-    fn is_unwritten_key_certainly_absent_at(
+    /// Whether a key that the WAL does not write up to `revision` certainly did not exist then.
+    fn is_certainly_absent(
         &self,
         revision: i64,
         first_later_change: Option<&PastChange<'_>>,
@@ -114,12 +117,13 @@ impl<'a> WalHistory<'a> {
 
         let creates_key =
             change.wal_details.certainly_took_effect() && change.record.kv.version == 1;
-        let has_all_entries_since_revision =
+        let covers_revision =
             wal_part.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision);
-        creates_key && has_all_entries_since_revision && !wal_part.may_have_unlisted_deletions
+        creates_key && covers_revision && !wal_part.may_have_unlisted_deletions
     }
 }
 
+/// Fails with the reason if any of `changes` may have taken effect at or before `revision`.
 fn require_all_after_revision(changes: &[&PastChange<'_>], revision: i64) -> Result<(), String> {
     let Some(first_change) = changes.first() else { return Ok(()) };
     let Some(last_ambiguous_change) =

@@ -12,18 +12,19 @@ use crate::{
     recovery::diagnose::against_log,
 };
 
+/// The reason why an input needs a salvage.
 pub(super) struct InputDamage {
     /// The first fault that was found, as a clause.
     pub cause: String,
     /// Whether that fault is a missing part of the file, which explains all lost pages.
     pub is_file_incomplete: bool,
     /// Set if records that look intact may be wrong.
-    pub reason_to_distrust_records: Option<String>,
+    pub distrust_reason: Option<String>,
 }
 
 impl InputDamage {
     fn new(cause: impl Into<String>) -> Self {
-        Self { cause: cause.into(), is_file_incomplete: false, reason_to_distrust_records: None }
+        Self { cause: cause.into(), is_file_incomplete: false, distrust_reason: None }
     }
 
     /// Checks all of `input`, which was opened with `reading`. Returns `None` if a salvage would
@@ -35,23 +36,24 @@ impl InputDamage {
     ) -> Result<Option<Self>, Error> {
         // A series of backups reports its own losses, and ends before them.
         let reports_own_losses = input.is_backup_series();
-        let is_db_ignored_on_request = reading.from_wal;
-        if reports_own_losses || is_db_ignored_on_request {
+        let ignores_db = reading.from_wal;
+        if reports_own_losses || ignores_db {
             return Ok(None);
         }
 
         let wal_replay = input.wal_replay();
         let is_rebuilt_from_wal = wal_replay.is_some_and(|replay| replay.base == Base::Empty);
         if is_rebuilt_from_wal {
-            return Ok(may_unopenable_db_be_newer_than_wal(input, reading)
-                .then(|| Self::new("the db cannot be opened")));
+            return Ok(
+                may_db_be_newer(input, reading).then(|| Self::new("the db cannot be opened"))
+            );
         }
 
         let lacks_db = matches!(input.db_state(), Some(DbState::Missing | DbState::Blank));
         if lacks_db && wal_replay.is_none() {
             return Ok(Some(Self::new("the db is missing or empty")));
         }
-        if input.is_only_partly_unpacked() {
+        if input.is_partly_unpacked() {
             let damage = Self::new("part of the file cannot be unpacked");
             return Ok(Some(Self { is_file_incomplete: true, ..damage }));
         }
@@ -62,6 +64,7 @@ impl InputDamage {
         }
     }
 
+    /// Verifies the db, and returns its damage, if any.
     fn find_in_db(input: &Input, progress: &dyn Progress) -> Result<Option<Self>, Error> {
         let mut findings = match verify(&input.image(), Limits::default(), progress) {
             Ok(verification) => verification.findings,
@@ -83,6 +86,8 @@ impl InputDamage {
         Ok(Self::from_findings(&findings))
     }
 
+    /// Chooses the finding that explains the damage best: a truncated file before anything else,
+    /// and a wrong checksum last.
     fn from_findings(findings: &[Finding]) -> Option<Self> {
         const ROOT_CAUSE: u8 = 0;
         const SPECIFIC_SYMPTOM: u8 = 1;
@@ -97,11 +102,12 @@ impl InputDamage {
         damage.is_file_incomplete = most_informative.code == Code::MissingTail;
         if findings.iter().any(|finding| finding.code == Code::Digest) {
             let reason = "the SHA-256 checksum does not match, so any key or value may be wrong";
-            damage.reason_to_distrust_records = Some(reason.to_owned());
+            damage.distrust_reason = Some(reason.to_owned());
         }
         Some(damage)
     }
 
+    /// Checks that the WAL of an intact db exists, continues from the db, and agrees with it.
     fn find_mismatch_with_wal(
         input: &Input,
         reading: &Options,
@@ -120,14 +126,15 @@ impl InputDamage {
         let mismatch =
             comparison.findings.into_iter().find(|finding| finding.severity == Severity::Damage);
         Ok(mismatch.map(|finding| Self {
-            reason_to_distrust_records: Some(finding.message),
+            distrust_reason: Some(finding.message),
             ..Self::new("the db differs from its WAL")
         }))
     }
 }
 
-/// Without the index of the db, nothing has shown yet that the WAL reaches as far.
-fn may_unopenable_db_be_newer_than_wal(input: &Input, reading: &Options) -> bool {
+/// Whether the db that the WAL has replaced may be newer than that WAL. Without the db's
+/// consistent index, nothing has shown yet that the WAL reaches as far.
+fn may_db_be_newer(input: &Input, reading: &Options) -> bool {
     let may_have_records = matches!(input.db_state(), Some(DbState::Damaged | DbState::Unreadable));
     let wants_latest_state = reading.to.is_none();
     may_have_records && !input.has_db_index() && wants_latest_state

@@ -20,14 +20,15 @@ pub(crate) struct DbFilledFromWal {
     /// Number of entries that were applied after it.
     pub replayed_entry_count: u64,
     pub commit_status: Committed,
-    /// Such a member commits every entry that it has.
-    pub is_sole_voter_with_readable_wal: bool,
+    /// Whether the member is the only voter and its whole WAL is readable. Such a member commits
+    /// every entry that it has.
+    pub commits_all_entries: bool,
     pub merge_report: JoinReport,
 }
 
 impl DbFilledFromWal {
-    /// Returns `None` if the WAL has none of the lost records. For a db without its consistent
-    /// index, a later entry is enough.
+    /// Joins the readable part of the db with its WAL. Returns `None` if the WAL has none of the
+    /// lost records, unless the db has lost its consistent index and the WAL has later entries.
     pub(super) fn fill_from_wal(
         salvage: &SalvageContext<'_>,
         wal: MemberWal<'_>,
@@ -45,8 +46,8 @@ impl DbFilledFromWal {
         progress.go_on()?;
 
         let commit_index = readable_copies.first().map_or(0, ReadableCopy::commit_index);
-        let applies_only_committed_entries = wal.commit_policy == Commit::Known;
-        if applies_only_committed_entries {
+        let committed_only = wal.commit_policy == Commit::Known;
+        if committed_only {
             for copy in &mut readable_copies {
                 copy.drop_entries_after(commit_index);
             }
@@ -57,8 +58,9 @@ impl DbFilledFromWal {
         else {
             return Ok(None);
         };
-        let candidate_dbs_oldest_first = own_db_and_wal.join(progress)?;
-        let Some(merged_db) = candidate_dbs_oldest_first.into_iter().next_back() else {
+        // The candidates are ordered from the oldest to the newest.
+        let candidates = own_db_and_wal.join(progress)?;
+        let Some(merged_db) = candidates.into_iter().next_back() else {
             return Ok(None);
         };
 
@@ -69,14 +71,11 @@ impl DbFilledFromWal {
             .is_some_and(|entry| entry.index > merged_db.replay_start_index);
         let is_improvement =
             has_records_from_wal || (is_consistent_index_lost && has_newer_entries);
-        Ok(is_improvement.then(|| Self::from_merged_db_and_wal(merged_db, wal, commit_index)))
+        Ok(is_improvement.then(|| Self::from_joined(merged_db, wal, commit_index)))
     }
 
-    fn from_merged_db_and_wal(
-        merged: JoinedDb<'_>,
-        member_wal: MemberWal<'_>,
-        commit_index: u64,
-    ) -> Self {
+    /// Describes the result of the join. Its entries after `commit_index` count as uncommitted.
+    fn from_joined(merged: JoinedDb<'_>, member_wal: MemberWal<'_>, commit_index: u64) -> Self {
         let count_entries_after =
             |index: u64| merged.entries.iter().filter(|entry| entry.index > index).count() as u64;
         let committed = Committed {
@@ -92,7 +91,7 @@ impl DbFilledFromWal {
             replay_start_index: merged.replay_start_index,
             replayed_entry_count: count_entries_after(merged.replay_start_index),
             commit_status: committed,
-            is_sole_voter_with_readable_wal: is_wal_fully_readable && is_only_voter(wal),
+            commits_all_entries: is_wal_fully_readable && is_only_voter(wal),
             merge_report: merged.join_report,
         }
     }

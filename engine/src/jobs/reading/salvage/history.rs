@@ -1,7 +1,7 @@
-//! Gives a filled db its old versions back.
+//! Adds the old versions of keys back to a db whose holes were filled from the WAL.
 //!
-//! Filling a db serves a recovery, so it compacts a history that has holes. A reader wants every
-//! record that can be read.
+//! The code that fills the holes is made for a recovery, so it compacts an incomplete history. A
+//! job that only reads wants every record that can be read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,11 +46,12 @@ pub(super) struct MergedHistory<'a> {
     buckets: BTreeMap<Vec<u8>, Records>,
     key_records: Vec<KeyRecord<'a>>,
     /// Records of these revisions are left out, because their keys would seem to exist.
-    pub revisions_of_dropped_stale_records: BTreeSet<i64>,
+    pub dropped_revisions: BTreeSet<i64>,
 }
 
 impl<'a> MergedHistory<'a> {
-    /// The newest state stays that of `current_db`.
+    /// Merges the records of both dbs in revision order. A record that only `older_db` has is
+    /// dropped if it would change the newest state, which stays that of `current_db`.
     pub fn merge(
         current_db: Db<'a>,
         older_db: Db<'a>,
@@ -71,7 +72,7 @@ impl<'a> MergedHistory<'a> {
         })?;
 
         let mut key_records = Vec::new();
-        let mut revisions_of_dropped_stale_records = BTreeSet::new();
+        let mut dropped_revisions = BTreeSet::new();
         let mut keys_with_later_record = BTreeSet::new();
         for record in records_by_revision.into_values().rev() {
             let preserves_current_state = record.origin == RecordOrigin::CurrentDb
@@ -81,15 +82,15 @@ impl<'a> MergedHistory<'a> {
                 keys_with_later_record.insert(record.key);
                 key_records.push(record);
             } else {
-                revisions_of_dropped_stale_records.insert(record.revision.main);
+                dropped_revisions.insert(record.revision.main);
             }
         }
         key_records.reverse();
 
-        let mut buckets = copy_buckets_without_key_records(current_db)?;
+        let mut buckets = copy_other_buckets(current_db)?;
         copy_compaction_marks(older_db, buckets.entry(bucket::META.into()).or_default())?;
 
-        Ok(Self { buckets, key_records, revisions_of_dropped_stale_records })
+        Ok(Self { buckets, key_records, dropped_revisions })
     }
 
     /// Removes the records whose revision or outcome is assumed.
@@ -103,6 +104,7 @@ impl<'a> MergedHistory<'a> {
         meta_bucket.insert(meta::CONSISTENT_INDEX.into(), last.index.to_be_bytes().to_vec());
     }
 
+    /// Writes the buckets and the merged records as a new db.
     pub fn write_db(&self, empty_file: impl Write + Seek) -> Result<(), salvage::Error> {
         let mut writer = Writer::new(empty_file, Options::default())?;
 
@@ -119,12 +121,13 @@ impl<'a> MergedHistory<'a> {
             bucket_writer.close()?;
         }
 
-        let initial_txid = TxId(2);
-        writer.finish()?.seal(initial_txid)?;
+        const INITIAL_TXID: TxId = TxId(2);
+        writer.finish()?.seal(INITIAL_TXID)?;
         Ok(())
     }
 }
 
+/// Decodes the records in the bucket `key` of `db`, and passes them to `visit` in revision order.
 fn for_each_key_record<'a>(
     db: Db<'a>,
     origin: RecordOrigin,
@@ -148,7 +151,8 @@ fn for_each_key_record<'a>(
     Ok(())
 }
 
-fn copy_buckets_without_key_records(db: Db<'_>) -> Result<BTreeMap<Vec<u8>, Records>, Error> {
+/// Copies all buckets of `db` into memory, but leaves the bucket `key` empty.
+fn copy_other_buckets(db: Db<'_>) -> Result<BTreeMap<Vec<u8>, Records>, Error> {
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
 
     for bucket_entry in db.root().items() {
@@ -166,6 +170,7 @@ fn copy_buckets_without_key_records(db: Db<'_>) -> Result<BTreeMap<Vec<u8>, Reco
     Ok(buckets)
 }
 
+/// Replaces the scheduled and the finished compaction in `meta_bucket` with those of `source_db`.
 fn copy_compaction_marks(source_db: Db<'_>, meta_bucket: &mut Records) -> Result<(), Error> {
     for name in [meta::SCHEDULED_COMPACT, meta::FINISHED_COMPACT] {
         match Store::new(source_db).value(bucket::META, name)? {

@@ -28,12 +28,12 @@ pub(super) struct LossTracker {
     damage: InputDamage,
     losses: Losses,
     /// Set if the answer does not come from the db alone.
-    data_source_description: Option<String>,
+    data_source: Option<String>,
     /// Each of these means that the data is not proven to be complete.
     warnings: Vec<Finding>,
     /// Whether nothing is missing beyond what `warnings` lists.
-    do_warnings_cover_all_losses: bool,
-    may_compact_revision_be_stale: bool,
+    are_losses_listed: bool,
+    may_compaction_be_stale: bool,
     lost_data: LostData,
     /// The state to which WAL entries were applied.
     replay_start: Option<ReplayPosition>,
@@ -45,27 +45,28 @@ impl LossTracker {
         Self {
             damage,
             losses,
-            data_source_description: None,
+            data_source: None,
             warnings: Vec::new(),
-            do_warnings_cover_all_losses: false,
-            may_compact_revision_be_stale: false,
+            are_losses_listed: false,
+            may_compaction_be_stale: false,
             lost_data: LostData::default(),
             replay_start: None,
         }
     }
 
-    fn warn_and_mark_incomplete(&mut self, message: impl Into<String>) {
+    /// Adds a warning. Any warning makes the data count as incomplete.
+    fn warn_incomplete(&mut self, message: impl Into<String>) {
         self.warnings.push(Finding::warning(Code::Salvaged, Place::File, message));
     }
 
     pub fn note_unreadable_db(&mut self) {
         self.losses.wal_only = true;
         self.losses.committed = Some(Committed::default());
-        self.warn_and_mark_incomplete(
-            "no record in the db can be read, so the current keys are unknown",
-        );
+        self.warn_incomplete("no record in the db can be read, so the current keys are unknown");
     }
 
+    /// Notes the unreadable pages of the db, and the records and revisions that its damage leaves
+    /// in doubt.
     pub fn note_lost_pages(&mut self, salvage_report: &Report) {
         let page_ranges = lost_page_ranges(salvage_report);
         let page_counts =
@@ -78,11 +79,9 @@ impl LossTracker {
         }
 
         let meta_bucket = salvage_report.buckets.iter().find(|bucket| bucket.name == bucket::META);
-        let is_meta_bucket_reachable_from_root =
-            meta_bucket.is_some_and(|bucket| bucket.from == BucketFrom::Tree);
-        let is_from_newest_transaction = salvage_report.source.tree.is_newest();
-        self.may_compact_revision_be_stale =
-            !is_meta_bucket_reachable_from_root || !is_from_newest_transaction;
+        let is_meta_in_tree = meta_bucket.is_some_and(|bucket| bucket.from == BucketFrom::Tree);
+        let is_newest_tree = salvage_report.source.tree.is_newest();
+        self.may_compaction_be_stale = !is_meta_in_tree || !is_newest_tree;
 
         self.lost_data = LostData::of(salvage_report);
         let runs = salvage_report.keys.runs.iter();
@@ -97,17 +96,16 @@ impl LossTracker {
     pub fn note_lost_records(&mut self, salvage_report: &Report) {
         let keys = &salvage_report.keys;
 
-        let may_lack_records_before_compaction = keys.missing_below_mark;
-        if may_lack_records_before_compaction {
-            self.warn_and_mark_incomplete("keys written before the last compaction may be missing");
+        if keys.missing_below_mark {
+            self.warn_incomplete("keys written before the last compaction may be missing");
         }
         self.warn_of_incomplete_revisions(salvage_report);
 
         let mut revisions_following_gaps = keys.holes.iter().map(|gap| gap.before);
         let has_gap_at_end = revisions_following_gaps.any(|revision| revision.is_none());
-        let is_from_newest_transaction = salvage_report.source.tree.is_newest();
-        if !is_from_newest_transaction || has_gap_at_end {
-            self.warn_and_mark_incomplete(format!(
+        let is_newest_tree = salvage_report.source.tree.is_newest();
+        if !is_newest_tree || has_gap_at_end {
+            self.warn_incomplete(format!(
                 "revisions after {} may be lost",
                 salvage_report.revision
             ));
@@ -116,32 +114,31 @@ impl LossTracker {
         self.warn_of_unverified_records(salvage_report);
 
         for table in self.lost_data.tables.clone() {
-            self.warn_and_mark_incomplete(format!("the bucket {table} may lack records"));
+            self.warn_incomplete(format!("the bucket {table} may lack records"));
         }
 
         let may_lack_records = keys.hole_count > 0 || salvage_report.records.lost > 0;
-        self.do_warnings_cover_all_losses = !may_lack_records;
+        self.are_losses_listed = !may_lack_records;
     }
 
-    /// [`Self::finish`] names the revisions that have no record at all.
+    /// Warns of the revisions that may have lost their last records. [`Self::finish`] names the
+    /// revisions that have no record at all.
     fn warn_of_incomplete_revisions(&mut self, salvage_report: &Report) {
         let incomplete_revisions = salvage_report.keys.holes.iter().filter_map(|gap| {
             let preceding_revision = gap.after?.main;
             let following_revision = gap.before?.main;
-            let may_lack_only_further_sub_revisions =
-                following_revision.saturating_sub(preceding_revision) <= 1;
-            may_lack_only_further_sub_revisions.then_some(preceding_revision..=preceding_revision)
+            let skips_no_revision = following_revision.saturating_sub(preceding_revision) <= 1;
+            skips_no_revision.then_some(preceding_revision..=preceding_revision)
         });
 
         let ranges = merge_revision_ranges(incomplete_revisions);
         if !ranges.is_empty() {
             let revisions = format_ranges("revision", &ranges);
-            self.warn_and_mark_incomplete(format!(
-                "additional records from {revisions} may be lost"
-            ));
+            self.warn_incomplete(format!("additional records from {revisions} may be lost"));
         }
     }
 
+    /// Adds one warning for each kind of [`Doubt`], with the revisions that it concerns.
     fn warn_of_unverified_records(&mut self, salvage_report: &Report) {
         let unverified_ranges = &salvage_report.keys.runs;
 
@@ -161,15 +158,16 @@ impl LossTracker {
                     "records from {revisions} were found outside the page tree and may be compacted or uncommitted"
                 ),
             };
-            self.warn_and_mark_incomplete(message);
+            self.warn_incomplete(message);
         }
     }
 
+    /// Notes that a complete WAL has replaced the db, which removes the doubts about its records.
     pub fn note_rebuilt_from_wal(&mut self) {
-        self.data_source_description = Some("the WAL, which has every entry".to_owned());
-        self.do_warnings_cover_all_losses = true;
-        self.may_compact_revision_be_stale = false;
-        self.damage.reason_to_distrust_records = None;
+        self.data_source = Some("the WAL, which has every entry".to_owned());
+        self.are_losses_listed = true;
+        self.may_compaction_be_stale = false;
+        self.damage.distrust_reason = None;
         self.losses.assumptions = Assumptions::default();
     }
 
@@ -177,11 +175,11 @@ impl LossTracker {
     pub fn note_filled_from_wal(
         &mut self,
         filled: &DbFilledFromWal,
-        revisions_of_dropped_stale_records: &BTreeSet<i64>,
+        dropped_revisions: &BTreeSet<i64>,
     ) {
         let merge_report = &filled.merge_report;
         self.note_records_from_wal(merge_report.records_only_in_wal);
-        self.do_warnings_cover_all_losses = true;
+        self.are_losses_listed = true;
 
         let assumptions = &mut self.losses.assumptions;
         assumptions.joined_records.clone_from(&merge_report.unproven_records);
@@ -193,41 +191,41 @@ impl LossTracker {
         for unresolved in merge_report.missing_data.iter().chain(&merge_report.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
         }
-        self.warn_of_omitted_revisions(revisions_of_dropped_stale_records);
+        self.warn_of_omitted_revisions(dropped_revisions);
 
-        let was_replayed_on_incomplete_db =
+        let is_replay_doubtful =
             filled.replayed_entry_count > 0 && !merge_report.missing_data.is_empty();
-        if was_replayed_on_incomplete_db {
+        if is_replay_doubtful {
             self.note_replay_start(merge_report.replay_start_revision, filled.replay_start_index);
         }
 
         let uncommitted_count = filled.commit_status.entries_uncommitted;
-        if uncommitted_count > 0 && !filled.is_sole_voter_with_readable_wal {
+        if uncommitted_count > 0 && !filled.commits_all_entries {
             self.losses.committed = Some(filled.commit_status);
             let entries = counted(uncommitted_count, "WAL entry is", "WAL entries are");
-            self.warn_and_mark_incomplete(format!("{entries} included, but possibly uncommitted"));
+            self.warn_incomplete(format!("{entries} included, but possibly uncommitted"));
         }
     }
 
-    fn note_records_from_wal(&mut self, lost_records_found_in_wal: u64) {
-        self.losses.records_from_wal = lost_records_found_in_wal;
+    fn note_records_from_wal(&mut self, record_count: u64) {
+        self.losses.records_from_wal = record_count;
 
-        let records = counted(lost_records_found_in_wal, "record", "records");
-        self.data_source_description = Some(match lost_records_found_in_wal {
+        let records = counted(record_count, "record", "records");
+        self.data_source = Some(match record_count {
             // The WAL has only added entries that are newer than the db.
             0 => "the readable part of the db and from the WAL".to_owned(),
             _ => format!("the readable part of the db and from {records} in the WAL"),
         });
     }
 
-    fn warn_of_omitted_revisions(&mut self, revisions_of_dropped_stale_records: &BTreeSet<i64>) {
-        if revisions_of_dropped_stale_records.is_empty() {
+    fn warn_of_omitted_revisions(&mut self, dropped_revisions: &BTreeSet<i64>) {
+        if dropped_revisions.is_empty() {
             return;
         }
 
-        let ranges = revisions_of_dropped_stale_records.iter().map(|&revision| revision..=revision);
+        let ranges = dropped_revisions.iter().map(|&revision| revision..=revision);
         let revisions = format_ranges("revision", &merge_revision_ranges(ranges));
-        self.warn_and_mark_incomplete(format!(
+        self.warn_incomplete(format!(
             "records from {revisions} are omitted because their keys were changed or deleted at an unknown revision"
         ));
     }
@@ -237,19 +235,20 @@ impl LossTracker {
         self.replay_start = Some(ReplayPosition { revision: db_revision, index: consistent_index });
     }
 
-    fn is_data_complete_so_far(&self) -> bool {
-        self.do_warnings_cover_all_losses && self.warnings.is_empty()
+    fn is_complete(&self) -> bool {
+        self.are_losses_listed && self.warnings.is_empty()
     }
 
+    /// Describes the replay if entries were applied to a db that may lack records.
     pub fn replay_on_incomplete_db(&self) -> Option<DoubtfulReplay> {
         Some(DoubtfulReplay {
-            start: self.replay_start.filter(|_| !self.is_data_complete_so_far())?,
+            start: self.replay_start.filter(|_| !self.is_complete())?,
             is_start_assumed: self.assumptions().is_consistent_index_assumed,
             lost: self.lost_data.clone(),
         })
     }
 
-    pub fn note_end_of_proven_replay(&mut self, last_proven: Option<ReplayPosition>) {
+    pub fn note_last_proven(&mut self, last_proven: Option<ReplayPosition>) {
         self.losses.assumptions.last_proven_revision = last_proven.map(|it| it.revision);
     }
 
@@ -263,7 +262,8 @@ impl LossTracker {
             || assumptions.joined_records.values().any(|proof| *proof == Proof::Assumed)
     }
 
-    /// Once the result of `replay` is written to a db, all of it looks committed.
+    /// Remembers how many entries of `replay` up to `last_kept` may be uncommitted. Once its result
+    /// is written to a db, all of it looks committed.
     pub fn keep_commit_status(
         &mut self,
         replay: &replay::Report,
@@ -280,20 +280,21 @@ impl LossTracker {
         }
     }
 
+    /// Warns that the assumed records were dropped, and that the history ends at `last_kept`.
     pub fn note_dropped_assumptions(&mut self, last_kept: Option<ReplayPosition>) {
         let records = self.losses.assumptions.joined_records.values();
         let dropped_count = records.filter(|proof| **proof == Proof::Assumed).count() as u64;
         if dropped_count > 0 {
             self.note_records_from_wal(self.losses.records_from_wal.saturating_sub(dropped_count));
             let changes = counted(dropped_count, "inferred change is", "inferred changes are");
-            self.warn_and_mark_incomplete(format!(
+            self.warn_incomplete(format!(
                 "{changes} omitted from the history, because the files do not prove the revision"
             ));
         }
 
         let Some(last_kept) = last_kept else { return };
         self.losses.replayed_after.take_if(|start| *start == last_kept.revision);
-        self.warn_and_mark_incomplete(format!(
+        self.warn_incomplete(format!(
             "the history ends at revision {} because the outcome of WAL entry {} may depend on lost records",
             last_kept.revision,
             last_kept.index.saturating_add(1)
@@ -301,7 +302,7 @@ impl LossTracker {
     }
 
     pub fn note_wal_not_applied(&mut self, reason: impl Display) {
-        self.warn_and_mark_incomplete(format!(
+        self.warn_incomplete(format!(
             "the newest changes may be missing because the WAL was not applied: {reason}"
         ));
     }
@@ -317,17 +318,17 @@ impl LossTracker {
         let key_space = KeySpace::open(&Store::new(db))?;
         self.note_missing_revisions(find_missing_revisions(&key_space, progress)?);
 
-        if let Some(reason) = self.damage.reason_to_distrust_records.take() {
-            self.warn_and_mark_incomplete(reason);
+        if let Some(reason) = self.damage.distrust_reason.take() {
+            self.warn_incomplete(reason);
         }
-        if self.is_data_complete_so_far() {
+        if self.is_complete() {
             let mut findings = verify_records(&db, Depth::All, progress)?.into_iter();
             if let Some(damage) = findings.find(|finding| finding.severity == Severity::Damage) {
-                self.warn_and_mark_incomplete(damage.message);
+                self.warn_incomplete(damage.message);
             }
         }
 
-        self.losses.complete = self.is_data_complete_so_far();
+        self.losses.complete = self.is_complete();
         if self.losses.complete {
             self.losses.replayed_after = None;
         } else {
@@ -338,12 +339,12 @@ impl LossTracker {
         Ok(SalvagedDb { source: db_file, report: replay, losses: self.losses, findings })
     }
 
+    /// Warns of the revisions that have no record, and lists them in the losses.
     fn note_missing_revisions(&mut self, ranges: Vec<RangeInclusive<i64>>) {
         if !ranges.is_empty() {
             let revisions = format_ranges("revision", &ranges);
-            let status =
-                if self.may_compact_revision_be_stale { "lost or compacted" } else { "lost" };
-            self.warn_and_mark_incomplete(format!(
+            let status = if self.may_compaction_be_stale { "lost or compacted" } else { "lost" };
+            self.warn_incomplete(format!(
                 "the records from {revisions} are {status}, so any key last written before then may show an outdated value"
             ));
         }
@@ -359,15 +360,16 @@ impl LossTracker {
 
     fn warn_of_incomplete_data(&mut self) {
         if let Some(revision) = self.losses.replayed_after {
-            self.warn_and_mark_incomplete(format!(
+            self.warn_incomplete(format!(
                 "revisions after {revision} were rebuilt by applying the WAL to the incomplete db and may differ from the member's revisions"
             ));
         }
-        self.warn_and_mark_incomplete("anything absent from this output may still have existed");
+        self.warn_incomplete("anything absent from this output may still have existed");
     }
 
+    /// Returns the first finding, which names the damage and says where the data comes from.
     fn summary_finding(&self) -> Finding {
-        let data_source = self.data_source_description.as_deref().unwrap_or("what is left");
+        let data_source = self.data_source.as_deref().unwrap_or("what is left");
         let completeness = if self.losses.complete { ", and no record is missing" } else { "" };
         let message =
             format!("{}; the data comes from {data_source}{completeness}", self.damage.cause);
@@ -383,8 +385,8 @@ fn lost_page_ranges(salvage_report: &Report) -> Vec<RangeInclusive<u64>> {
     merge_adjacent_ranges(ranges, |page| page.saturating_add(1))
 }
 
-/// The ranges of revisions after the last compaction that have no record. Every revision but the
-/// first has one.
+/// Returns the ranges of revisions after the last compaction that have no record. In an intact db,
+/// every revision but the first has one.
 fn find_missing_revisions(
     key_space: &KeySpace<'_>,
     progress: &dyn Progress,

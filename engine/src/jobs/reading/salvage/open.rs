@@ -14,7 +14,7 @@ use super::{
     damage::InputDamage,
     history::MergedHistory,
     losses::LossTracker,
-    tail::{ReplayPosition, position_before_first_unreliable_entry},
+    tail::{ReplayPosition, last_reliable_position},
 };
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
@@ -47,9 +47,10 @@ pub(in crate::jobs::reading) fn open_or_salvage(
         depth: Depth::All,
         ..options.with_needed_content(NeededContent::default())
     };
-    let must_checksum_match_to_apply_wal = reading.wal_dir.is_some();
+    // The WAL of another directory is only applied to a snapshot whose checksum is right.
+    let has_separate_wal_dir = reading.wal_dir.is_some();
     let opened = match member::open(path, &reading, progress) {
-        Err(member::Error::Digest { .. }) if must_checksum_match_to_apply_wal => {
+        Err(member::Error::Digest { .. }) if has_separate_wal_dir => {
             let without_wal = reading.with_only_file_access_options();
             member::open(path, &without_wal, progress)
         }
@@ -81,7 +82,8 @@ struct RecoveredData {
     replay: Option<replay::Report>,
 }
 
-/// Returns `None` if the input is to be read as it is.
+/// Builds a replacement for the db of a damaged `input`. Returns `None` if the input is to be
+/// read as it is.
 fn salvage_if_damaged(
     input: &Input,
     reading: &Options,
@@ -108,7 +110,7 @@ fn salvage_if_damaged(
         SalvageContext { input, image, wal, reading, limits: Limits::default(), progress };
 
     let mut losses = LossTracker::new(path, damage);
-    let Some(recovered) = build_replacement_db_if_needed(&salvage, &mut losses)? else {
+    let Some(recovered) = build_replacement_db(&salvage, &mut losses)? else {
         return Ok(None);
     };
     let salvaged_db = losses.finish(recovered.db_file, recovered.replay, progress)?;
@@ -117,16 +119,17 @@ fn salvage_if_damaged(
 }
 
 fn member_wal<'i>(input: &'i Input, reading: &Options) -> Option<MemberWal<'i>> {
-    let up_to_end_of_wal = None;
     Some(MemberWal {
         files: input.member_files()?,
         raft_files: input.raft_files()?,
         commit_policy: reading.commit,
-        last_index_to_apply: up_to_end_of_wal,
+        last_index_to_apply: None,
     })
 }
 
-fn build_replacement_db_if_needed(
+/// Saves the readable records, and adds what the WAL has. Returns `None` if the input is to be
+/// read as it is, for example because its WAL has already rebuilt all of the db.
+fn build_replacement_db(
     salvage: &SalvageContext<'_>,
     losses: &mut LossTracker,
 ) -> Result<Option<RecoveredData>, Error> {
@@ -137,18 +140,18 @@ fn build_replacement_db_if_needed(
     let (salvaged_db_file, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,
         Err(error) if matches!(error.cause(), Cause::Salvage(salvage::Error::Nothing { .. })) => {
-            return empty_replacement_db_if_needed(salvage.input, &error, losses);
+            return replace_unreadable_db(salvage.input, &error, losses);
         }
         Err(error) => return Err(error),
     };
-    if is_rebuilt_from_wal_up_to(salvage.input, report.revision) {
+    if is_rebuilt_up_to(salvage.input, report.revision) {
         return Ok(None);
     }
 
     let recovered =
         add_data_from_wal(salvage, salvaged_db_file.try_clone()?, &report, wal, losses)?;
-    let last_proven = find_end_of_proven_replay(salvage, &recovered, losses)?;
-    losses.note_end_of_proven_replay(last_proven);
+    let last_proven = find_last_proven(salvage, &recovered, losses)?;
+    losses.note_last_proven(last_proven);
 
     // These jobs need exact revisions. Other jobs gain more from the newest values.
     let asks_about_revisions =
@@ -160,7 +163,10 @@ fn build_replacement_db_if_needed(
     }
 }
 
-fn empty_replacement_db_if_needed(
+/// Handles a db without a readable record: an empty db replaces it, so that the WAL can still be
+/// searched. Returns `None` if the db is already replaced or the file is not from etcd. Otherwise
+/// a missing WAL is an error.
+fn replace_unreadable_db(
     input: &Input,
     no_records_error: &Error,
     losses: &mut LossTracker,
@@ -182,7 +188,8 @@ fn empty_replacement_db_if_needed(
     Ok(Some(RecoveredData { db_file, replay: None }))
 }
 
-fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
+/// Whether `input` was rebuilt from an intact WAL alone, at least up to `db_revision`.
+fn is_rebuilt_up_to(input: &Input, db_revision: i64) -> bool {
     let is_from_intact_wal = input
         .wal_replay()
         .is_some_and(|replay| replay.base == Base::Empty && replay.broken.is_none());
@@ -190,20 +197,22 @@ fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
         && input.known_current_revision().is_some_and(|revision| revision >= db_revision)
 }
 
-/// Sets no new compaction mark, because that would hide the records from a reader.
+/// Writes the planned records to a temporary db. Sets no new compaction mark, because that would
+/// hide the records from a reader.
 fn save_readable_records(
     salvage: &SalvageContext<'_>,
     records_to_save: Plan<'_>,
 ) -> Result<(Source, Report), Error> {
     write_temporary_file(salvage, |file| {
         let txid = records_to_save.txid();
-        let (db_without_meta_pages, report) =
+        let (unsealed_db, report) =
             records_to_save.keeping_all_revisions_readable().write(file, salvage.progress)?;
-        db_without_meta_pages.seal(txid)?;
+        unsealed_db.seal(txid)?;
         Ok(report)
     })
 }
 
+/// Lets `write` fill a new temporary file, and opens that file for reading.
 fn write_temporary_file<T>(
     salvage: &SalvageContext<'_>,
     write: impl FnOnce(&mut BufWriter<Spool>) -> Result<T, salvage::Error>,
@@ -232,13 +241,13 @@ fn add_data_from_wal(
 ) -> Result<RecoveredData, Error> {
     losses.note_lost_pages(report);
 
-    match salvage.recover_lost_records_from_wal(salvaged_db_file.bytes(), report, wal.as_ref())? {
+    match salvage.repair_from_wal(salvaged_db_file.bytes(), report, wal.as_ref())? {
         Some(WalRepair::RebuiltFromWalAlone { db, replay }) => {
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
         Some(WalRepair::GapsFilledFromWal(filled_and_compacted)) => {
-            add_back_salvaged_key_history(salvage, &filled_and_compacted, &salvaged_db_file, losses)
+            restore_old_versions(salvage, &filled_and_compacted, &salvaged_db_file, losses)
         }
         None => {
             losses.note_lost_records(report);
@@ -247,6 +256,7 @@ fn add_data_from_wal(
     }
 }
 
+/// Applies the entries that follow the salvaged db, or notes in `losses` why that is impossible.
 fn apply_newer_wal_entries(
     salvage: &SalvageContext<'_>,
     salvaged_db_file: Source,
@@ -266,7 +276,7 @@ fn apply_newer_wal_entries(
         return Ok(RecoveredData { db_file: salvaged_db_file, replay: earlier_replay });
     };
 
-    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, salvaged_db_file, wal)?;
+    let ReplayAttempt { db_file, result } = try_apply_wal(salvage, salvaged_db_file, wal)?;
     match &result {
         Ok(replay) if replay.applied > 0 => {
             losses.note_replay_start(db_revision, replay.consistent_index)
@@ -277,8 +287,9 @@ fn apply_newer_wal_entries(
     Ok(RecoveredData { db_file, replay: result.ok() })
 }
 
-/// Filling the gaps compacts an incomplete history, but a reader wants every readable record.
-fn add_back_salvaged_key_history(
+/// Merges the old versions in the salvaged db back into the `filled` db. Filling the gaps compacts
+/// an incomplete history, but a reader wants every readable record.
+fn restore_old_versions(
     salvage: &SalvageContext<'_>,
     filled: &DbFilledFromWal,
     salvaged_db_file: &Source,
@@ -286,23 +297,22 @@ fn add_back_salvaged_key_history(
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
 
-    let compacted_db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
-    let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
-    let history =
-        MergedHistory::merge(compacted_db_with_wal_records, db_with_old_versions, progress)?;
+    let filled_db = Db::from_bytes(filled.db.bytes(), limits)?;
+    let salvaged_db = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
+    let history = MergedHistory::merge(filled_db, salvaged_db, progress)?;
     let db_file = write_history_as_db(salvage, &history)?;
-    let recovered = attach_report_of_already_applied_wal(salvage, db_file, salvage.wal)?;
+    let recovered = attach_replay_report(salvage, db_file, salvage.wal)?;
 
     filled.db.check()?;
     salvaged_db_file.check()?;
 
-    losses.note_filled_from_wal(filled, &history.revisions_of_dropped_stale_records);
+    losses.note_filled_from_wal(filled, &history.dropped_revisions);
     Ok(recovered)
 }
 
 /// Returns the state before the first replayed entry after which the revisions may differ from the
 /// member's.
-fn find_end_of_proven_replay(
+fn find_last_proven(
     salvage: &SalvageContext<'_>,
     recovered: &RecoveredData,
     losses: &LossTracker,
@@ -317,10 +327,11 @@ fn find_end_of_proven_replay(
     }
 
     let db = Db::from_bytes(recovered.db_file.bytes(), salvage.limits)?;
-    position_before_first_unreliable_entry(db, &replay, &applied_entries, salvage.progress)
+    last_reliable_position(db, &replay, &applied_entries, salvage.progress)
 }
 
-/// Leaves gaps in place of the guesses. A search of the WAL still lists their entries.
+/// Rewrites the db without the records whose revision or outcome is assumed, which leaves gaps in
+/// their place. A search of the WAL still lists their entries.
 fn drop_assumed_records(
     salvage: &SalvageContext<'_>,
     recovered: RecoveredData,
@@ -332,8 +343,8 @@ fn drop_assumed_records(
 
     // A replayed compaction may have removed versions that the remaining history needs.
     let db = Db::from_bytes(recovered.db_file.bytes(), limits)?;
-    let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
-    let mut history = MergedHistory::merge(db, db_with_old_versions, progress)?;
+    let salvaged_db = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
+    let mut history = MergedHistory::merge(db, salvaged_db, progress)?;
     history.drop_assumed_records(losses.assumptions());
     if let Some(last_proven) = last_proven {
         history.set_consistent_index(last_proven);
@@ -342,7 +353,7 @@ fn drop_assumed_records(
     let db_file = write_history_as_db(salvage, &history)?;
     let last_index_to_apply = last_proven.map(|position| position.index);
     let proven_wal = salvage.wal.map(|wal| MemberWal { last_index_to_apply, ..wal });
-    let proven = attach_report_of_already_applied_wal(salvage, db_file, proven_wal)?;
+    let proven = attach_replay_report(salvage, db_file, proven_wal)?;
 
     recovered.db_file.check()?;
     salvaged_db_file.check()?;
@@ -362,26 +373,26 @@ fn write_history_as_db(
     Ok(db_file)
 }
 
-/// No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
-fn attach_report_of_already_applied_wal(
+/// Replays `applied_wal` on a db that already has all its entries. That applies nothing, but its
+/// report tells the jobs that the WAL leads to this state.
+fn attach_replay_report(
     salvage: &SalvageContext<'_>,
     db_file: Source,
-    wal_already_in_db: Option<MemberWal<'_>>,
+    applied_wal: Option<MemberWal<'_>>,
 ) -> Result<RecoveredData, Error> {
     let page_scan = Survey::read(db_file.bytes(), salvage.progress)
         .map_err(|error| salvage.explain_error(error))?;
-    let wal = match wal_already_in_db {
+    let wal = match applied_wal {
         Some(wal) => wal.find_replay_start(&page_scan, salvage.limits)?,
         None => Err(WalMismatch::NoWal),
     };
     drop(page_scan);
 
-    let ReplayAttempt { db_file, result: no_op_replay } = try_to_apply_wal(salvage, db_file, wal)?;
+    let ReplayAttempt { db_file, result: no_op_replay } = try_apply_wal(salvage, db_file, wal)?;
     let mut replay = no_op_replay.ok();
     if let Some(replay) = &mut replay {
         // The salvage chose this end, so the report must not present it as the user's.
-        let end_index_requested_by_user = None;
-        replay.target.to = end_index_requested_by_user;
+        replay.target.to = None;
     }
     Ok(RecoveredData { db_file, replay })
 }
@@ -392,7 +403,9 @@ struct ReplayAttempt {
     result: Result<replay::Report, WalMismatch>,
 }
 
-fn try_to_apply_wal(
+/// Applies `wal` to `db_file` as an in-memory patch. A WAL that cannot be applied is no error: the
+/// returned attempt has the reason.
+fn try_apply_wal(
     salvage: &SalvageContext<'_>,
     db_file: Source,
     wal: Result<ApplicableWal<'_>, WalMismatch>,

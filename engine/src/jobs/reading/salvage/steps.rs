@@ -42,8 +42,8 @@ pub(crate) enum WalRepair {
 }
 
 impl<'s> SalvageContext<'s> {
-    /// Scans the pages of the db and decides what to save of it. `is_checksum_right` gets the scan,
-    /// and answers or predicts [`Self::is_checksum_right`].
+    /// Scans the pages of the db and decides what to save of it. `is_checksum_right` returns the
+    /// result of [`Self::is_checksum_right`], or predicts it from the scan.
     pub fn scan_pages_and_plan(
         &self,
         include_freed_pages: bool,
@@ -56,11 +56,11 @@ impl<'s> SalvageContext<'s> {
             self.wal.map(|wal| wal.find_replay_start(&page_scan, self.limits)).transpose()?;
         let applicable_wal = wal_alignment.as_ref().and_then(|result| result.as_ref().ok());
 
-        let does_wal_continue_from_db = applicable_wal.is_some();
+        let wal_continues_db = applicable_wal.is_some();
         let options = salvage::Options {
             include_freed: include_freed_pages,
-            log_follows: does_wal_continue_from_db,
-            entries_after: applicable_wal.map_or(0, ApplicableWal::count_entries_after_db),
+            log_follows: wal_continues_db,
+            entries_after: applicable_wal.map_or(0, ApplicableWal::count_pending_entries),
             zeros: self.classify_zeros(is_checksum_right(&page_scan)),
             limits: self.limits,
         };
@@ -73,7 +73,7 @@ impl<'s> SalvageContext<'s> {
     /// The checksum of the snapshot, unless a part of the file is known to be lost.
     pub fn stored_checksum(&self) -> Option<Digest> {
         match self.image.trailer() {
-            Trailer::Present(checksum) if !self.input.is_only_partly_unpacked() => Some(checksum),
+            Trailer::Present(checksum) if !self.input.is_partly_unpacked() => Some(checksum),
             _ => None,
         }
     }
@@ -88,14 +88,14 @@ impl<'s> SalvageContext<'s> {
         match is_checksum_right {
             Some(true) => Zeros::Data,
             Some(false) => Zeros::Holes,
-            None if self.input.is_only_partly_unpacked() => Zeros::Holes,
+            None if self.input.is_partly_unpacked() => Zeros::Holes,
             None => Zeros::Unknown,
         }
     }
 
     /// Looks in the WAL for the records that `salvaged_db` lacks, according to its `report`.
     /// `wal_alignment` comes from [`Self::scan_pages_and_plan`].
-    pub fn recover_lost_records_from_wal(
+    pub fn repair_from_wal(
         &self,
         salvaged_db: &[u8],
         report: &Report,

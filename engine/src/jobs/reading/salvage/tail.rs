@@ -33,7 +33,7 @@ pub(super) struct DoubtfulReplay {
 
 /// Returns the state before the first of `entries` that depends on lost data, or that can write but
 /// has no revision in `db`. Returns `None` if there is none. `replay` has applied them to `db`.
-pub(super) fn position_before_first_unreliable_entry(
+pub(super) fn last_reliable_position(
     db: Db<'_>,
     replay: &DoubtfulReplay,
     entries: &[LoggedEntry<'_>],
@@ -41,7 +41,7 @@ pub(super) fn position_before_first_unreliable_entry(
 ) -> Result<Option<ReplayPosition>, Error> {
     let replay_start = replay.start;
     let mut replayed_records =
-        first_record_of_each_revision_after(db, replay_start.revision, progress)?.into_iter();
+        first_records_after(db, replay_start.revision, progress)?.into_iter();
     let mut last_matched_revision = replay_start.revision;
 
     for logged in entries.iter().filter(|logged| logged.entry.index > replay_start.index) {
@@ -67,7 +67,8 @@ pub(super) fn position_before_first_unreliable_entry(
     Ok(None)
 }
 
-fn first_record_of_each_revision_after<'a>(
+/// Returns the first record of each revision after `revision`, in order.
+fn first_records_after<'a>(
     db: Db<'a>,
     revision: i64,
     progress: &dyn Progress,

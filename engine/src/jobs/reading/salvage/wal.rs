@@ -60,7 +60,7 @@ impl<'r> MemberWal<'r> {
         }
 
         Ok(Ok(ApplicableWal {
-            wal_and_snap_files: self.raft_files,
+            raft_files: self.raft_files,
             wal,
             replay_start,
             until,
@@ -84,7 +84,7 @@ pub(crate) enum WalMismatch {
 
 /// A WAL that continues from a db.
 pub(crate) struct ApplicableWal<'r> {
-    wal_and_snap_files: &'r RaftFiles,
+    raft_files: &'r RaftFiles,
     wal: Log<'r>,
     replay_start: Boot<'r>,
     until: Until,
@@ -92,15 +92,13 @@ pub(crate) struct ApplicableWal<'r> {
 }
 
 impl<'r> ApplicableWal<'r> {
-    pub(super) fn count_entries_after_db(&self) -> u64 {
+    /// Counts the entries after the db's consistent index.
+    pub(super) fn count_pending_entries(&self) -> u64 {
         self.wal.last_index().unwrap_or_default().saturating_sub(self.consistent_index)
     }
 
-    /// The entries after the last one in the db, up to `last_index`.
-    pub fn entries_after_db_up_to(
-        &self,
-        last_index: u64,
-    ) -> impl Iterator<Item = &LoggedEntry<'r>> {
+    /// Returns the entries after the db's consistent index, up to `last_index`.
+    pub fn pending_entries(&self, last_index: u64) -> impl Iterator<Item = &LoggedEntry<'r>> {
         let index_range = self.consistent_index.saturating_add(1)..=last_index;
         self.replay_start
             .entries
@@ -116,7 +114,7 @@ impl<'r> ApplicableWal<'r> {
     ) -> Result<Result<Replayed, replay::Error>, Error> {
         let replayed = replay::replay(db, &self.wal, &self.replay_start, self.until, progress);
         // If the files changed or could not be read, neither a result nor an error can be trusted.
-        self.wal_and_snap_files.check()?;
+        self.raft_files.check()?;
 
         match replayed {
             Err(replay::Error::Interrupted(interrupted)) => Err(interrupted.into()),
