@@ -21,10 +21,11 @@ use crate::{
     keyspace::mvcc::{self, Direction, Past, Record},
 };
 
-/// The first batch has one item, for a caller that takes no more. The later ones grow fast, because
-/// each can cost a pass over a compressed snapshot. `copy_batch` limits their bytes.
+/// The factor by which each batch is longer than the previous one. The first has one item, for a
+/// caller that takes no more. The later ones grow fast, because each can cost a pass over a
+/// compressed snapshot. `copy_batch` limits their bytes.
 const BATCH_GROWTH: usize = 16;
-/// Without values, a longer batch would save nothing.
+/// The maximum length of a batch without values. A longer one would save nothing.
 const KEYS_ONLY_BATCH_LEN: usize = 256;
 
 /// The keys of [`Kv::prefix`] or [`Kv::range`], with their values.
@@ -108,21 +109,21 @@ impl Iterator for KeyValues {
     type Item = Result<KeyValue, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next_event(Direction::Forward).map(without_change)
+        self.0.next_event(Direction::Forward).map(without_change_type)
     }
 
     fn last(self) -> Option<Self::Item> {
-        self.0.last_event().map(without_change)
+        self.0.last_event().map(without_change_type)
     }
 }
 
 impl DoubleEndedIterator for KeyValues {
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.0.next_event(Direction::Backward).map(without_change)
+        self.0.next_event(Direction::Backward).map(without_change_type)
     }
 }
 
-fn without_change(event: Result<Event, Error>) -> Result<KeyValue, Error> {
+fn without_change_type(event: Result<Event, Error>) -> Result<KeyValue, Error> {
     event.map(|(_, item)| item)
 }
 
@@ -154,6 +155,7 @@ enum KvQuery {
 }
 
 impl KvQuery {
+    /// Returns the positions in the index that hold the results of this query.
     fn positions_in(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
         match self {
             Self::Range(range) => range.positions_in_index(keys),
@@ -164,7 +166,7 @@ impl KvQuery {
         }
     }
 
-    /// Removes `positions` up to the next record, and returns it.
+    /// Returns the next record in `direction`, and removes the positions up to it from `positions`.
     fn take_record<'a>(
         &self,
         keys: &Past<'_, 'a>,
@@ -180,7 +182,8 @@ impl KvQuery {
 
 type Event = (ChangeType, KeyValue);
 
-/// The remaining items are those of `front`, those at the unread positions, and those of `back`.
+/// The state of an iterator that can be read from both ends. The remaining items are those of
+/// `front`, those at the unread positions, and those of `back`.
 #[derive(Clone)]
 struct BatchCursor {
     kv: Kv,
@@ -196,10 +199,10 @@ struct BatchCursor {
 /// The checked items at one end of the iterator.
 #[derive(Clone, Default)]
 struct Batch {
-    /// The outermost is the first.
+    /// The items in the order in which this end returns them.
     events: VecDeque<Event>,
     /// The most items that this batch could have had, or 0 if this end was never read.
-    most_len: usize,
+    max_len: usize,
 }
 
 impl BatchCursor {
@@ -223,6 +226,8 @@ impl BatchCursor {
         }
     }
 
+    /// Returns the next item in `direction`. After an error or the last item, both ends return
+    /// `None`.
     fn next_event(&mut self, direction: Direction) -> Option<Result<Event, Error>> {
         if self.has_ended {
             return None;
@@ -232,6 +237,8 @@ impl BatchCursor {
         event
     }
 
+    /// Takes an item from the batch at this end, and reads a new batch if that is empty. If nothing
+    /// is unread, takes the item from the batch at the other end.
     fn take_event(&mut self, direction: Direction) -> Result<Option<Event>, Error> {
         if let Some(event) = self.batches(direction).0.events.pop_front() {
             return Ok(Some(event));
@@ -245,16 +252,19 @@ impl BatchCursor {
         }
     }
 
-    /// What a forward iteration would return last. That is an error if items may be missing.
+    /// Returns what a forward iteration would return last. That is an error if items may be
+    /// missing.
     fn last_event(mut self) -> Option<Result<Event, Error>> {
         let last = self.next_event(Direction::Backward)?;
         Some(last.and_then(|event| self.require_all_items().map(|()| event)))
     }
 
+    /// Fails if the input may have lost records that the query would return.
     fn require_all_items(&self) -> Result<(), Error> {
         self.kv.shared.require_proof_of_absence()
     }
 
+    /// Returns the unread positions. Before the first batch, these are all positions of the query.
     fn unread_in(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
         self.unread_positions.clone().map_or_else(|| self.query.positions_in(keys), Ok)
     }
@@ -262,7 +272,7 @@ impl BatchCursor {
     /// Replaces the empty batch at one end. If this fails, the items remain unread.
     fn read_batch(&mut self, direction: Direction) -> Result<(), Error> {
         let (near, far) = self.batches(direction);
-        let most_len = near.most_len.saturating_mul(BATCH_GROWTH).max(1);
+        let max_len = near.max_len.saturating_mul(BATCH_GROWTH).max(1);
         let ends_in_use = if far.events.is_empty() { 1 } else { 2 };
 
         let shared = &self.kv.shared;
@@ -270,7 +280,7 @@ impl BatchCursor {
         let (items, unread) = shared.read(self.kv.revision(), |keys| {
             let mut unread = self.unread_in(&keys)?;
             let records = iter::from_fn(|| self.query.take_record(&keys, &mut unread, direction));
-            let mut records = records.take(most_len).inspect(|record| {
+            let mut records = records.take(max_len).inspect(|record| {
                 let is_deletion = record.as_ref().is_ok_and(|record| record.key.tombstone);
                 changes.push(if is_deletion { ChangeType::Delete } else { ChangeType::Put });
             });
@@ -282,15 +292,15 @@ impl BatchCursor {
                     .map(|it| Ok(copy_without_value(it?, values)))
                     .collect::<Result<_, mvcc::Error>>()?
             } else {
-                let most_bytes = values.copy_batch_bytes() / ends_in_use;
-                copy_batch(&mut records, values, most_bytes, &Silent)?.unwrap_or_default()
+                let max_bytes = values.copy_batch_bytes() / ends_in_use;
+                copy_batch(&mut records, values, max_bytes, &Silent)?.unwrap_or_default()
             };
             Ok((items, unread))
         })?;
 
         self.unread_positions = Some(unread);
         *self.batches(direction).0 =
-            Batch { events: changes.into_iter().zip(items).collect(), most_len };
+            Batch { events: changes.into_iter().zip(items).collect(), max_len };
         Ok(())
     }
 }

@@ -23,17 +23,20 @@ pub(super) struct IndexedInput {
     pub index: Arc<Versions>,
     pub state: StateRead,
     pub committed: Committed,
-    /// Only possible if the options ask for a salvage or for a WAL without its db, or if the WAL
-    /// beside a db file cannot be used.
+    /// This can only be true if the options ask for a salvage or for a WAL without its db, or if
+    /// the WAL beside a db file cannot be used.
     may_lack_records: bool,
 }
 
 impl IndexedInput {
+    /// Opens and indexes the input at `path`. A wrong checksum or missing writes are an error,
+    /// unless `reading` asks for a salvage.
     pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
-        // The check must end before the state is read, so it runs inside the query.
-        let opening = reading.with_needed_content(NeededContent::Records).without_hash_check();
-        let answered = ask(path, &opening, progress, |input| {
-            let build_index = || input.index_of_all_key_versions(progress);
+        // The checksum must be known before the state is described, so it is checked inside the
+        // query, and not by `ask`.
+        let open_options = reading.with_needed_content(NeededContent::Records).without_hash_check();
+        let answered = ask(path, &open_options, progress, |input| {
+            let build_index = || input.complete_index(progress);
             let index = input.check_checksum_during(reading, progress, build_index)?;
             if !reading.salvage {
                 input.refuse_checksum_damage()?;
@@ -78,7 +81,8 @@ impl IndexedInput {
         self.index.at(store.bucket(bucket::KEY)?, revision)
     }
 
-    /// Call this before you tell the caller that a key is absent, or that there are no more items.
+    /// Fails if the input may lack records. Call this before you tell the caller that a key is
+    /// absent, or that there are no more items.
     pub fn require_proof_of_absence(&self) -> Result<(), Error> {
         if !self.may_lack_records {
             return Ok(());
@@ -88,7 +92,8 @@ impl IndexedInput {
     }
 }
 
-/// The message of such an error only counts its findings, because the program lists them itself.
+/// Puts the first finding into the message of an error about damage. That message otherwise only
+/// counts the findings, because the program lists them itself.
 fn with_first_finding(error: Error) -> Error {
     let Cause::Snapshot(snapshot::Error::Damaged { findings }) = error.cause() else {
         return error;
@@ -99,6 +104,8 @@ fn with_first_finding(error: Error) -> Error {
     }
 }
 
+/// Refuses an input that is known to lack writes. Damage in the WAL is accepted if it has cost no
+/// entry.
 fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
     let is_damage_harmless = input.wal_damage().is_some_and(|lacking| lacking.0.bridged);
     if !is_damage_harmless || input.highest_revision_lost_from_backup.is_some() {

@@ -83,6 +83,8 @@ impl Kv {
         Self::at_revision(Arc::new(shared), revision)
     }
 
+    /// Selects `revision`, where 0 is the latest. If the input may lack records, a future revision
+    /// is reported as possibly lost.
     fn at_revision(shared: Arc<IndexedInput>, revision: i64) -> Result<Self, Error> {
         match shared.index.readable(require_non_negative_revision(revision)?) {
             Ok(revision) => Ok(Self { shared, revision }),
@@ -94,7 +96,7 @@ impl Kv {
         }
     }
 
-    /// The revision that the queries read.
+    /// Returns the revision that the queries read.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -107,7 +109,7 @@ impl Kv {
         self.revision
     }
 
-    /// The same input at another `revision`, where 0 is the latest. This reads nothing.
+    /// Returns the same input at another `revision`, where 0 is the latest. This reads nothing.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -237,8 +239,8 @@ impl Kv {
         &self.shared.state
     }
 
-    /// How much of the input is known to be committed. The WAL of a crashed member can end with
-    /// entries that its cluster never committed.
+    /// Returns how much of the input is known to be committed. The WAL of a crashed member can end
+    /// with entries that its cluster never committed.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
