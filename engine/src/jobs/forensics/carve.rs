@@ -17,8 +17,8 @@ use crate::{
     keyspace::mvcc::has_prefix,
 };
 
-/// How many records stay in memory, without their values.
-const KEPT: usize = 1 << 17;
+/// The maximum number of records that stay in memory, without their values.
+const MAX_KEPT_RECORDS: usize = 1 << 17;
 
 /// Selects the records.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,8 @@ pub struct Carved {
     pub lease: Option<String>,
     /// Length in bytes of the part of the value that was found.
     pub value_bytes: usize,
-    /// The value, or the part of it that was found; `None` for a deletion, or if values are omitted.
+    /// The value, or the part of it that was found; `None` for a deletion, or if values are
+    /// omitted.
     #[serde(
         rename = "valueBase64",
         skip_serializing_if = "Option::is_none",
@@ -83,15 +84,16 @@ pub struct Carved {
     pub confidence: &'static str,
     /// Whether the database has a different record at this revision.
     pub conflicts: bool,
-    /// What became of the record by the db's last commit: `superseded` (its key has a newer record), `deleted` (its key
-    /// does not exist), `compacted` (one of these two), `live` (only in a damaged db), `uncommitted` or `unknown`.
+    /// What became of the record by the db's last commit: `superseded` (its key has a newer
+    /// record), `deleted` (its key does not exist), `compacted` (one of these two), `live` (only in
+    /// a damaged db), `uncommitted` or `unknown`.
     pub state: &'static str,
     /// How well the record and its state are known: `certain`, `inferred` or `unknown`.
     pub tier: &'static str,
 }
 
-/// Lists the records in file order. Calls `begin` to create a sink, and `render` to convert each record for it. The
-/// answer's head is the number of records.
+/// Lists the records in file order. Calls `begin` to create a sink, and `render` to convert each
+/// record for it. The answer's head is the number of records.
 ///
 /// # Errors
 /// If the input cannot be read or the sink fails.
@@ -104,54 +106,60 @@ pub fn carve<T, S: Sink<T>>(
 ) -> Result<Answered<Long<u64, S>>, Error> {
     let reading = member::Options { no_wal: true, ..options.reading.without_salvage() };
     ask(path, &reading, progress, |input| {
-        let (mut sink, mut failed) = (begin(), None);
+        let (mut sink, mut sink_failure) = (begin(), None);
         let carver = Carver::new(input.bytes(), options.limits, progress).map_err(named)?;
-        // If there are many records, only their keys stay in memory, and they are found a second time.
+
+        // The fate of a record can only be read once all keys are known. If there are many records,
+        // only their keys stay in memory, and the file is carved a second time.
         let (mut keys, mut kept) = (HashSet::new(), Vec::new());
-        let found = selected(&carver, options, progress, |record| {
+        let count = for_each_selected(&carver, options, progress, |record| {
             keys.insert(record.key.clone());
-            kept.extend((kept.len() < KEPT).then(|| record.clone()));
+            kept.extend((kept.len() < MAX_KEPT_RECORDS).then(|| record.clone()));
             true
         })?;
-        if found > 0 {
+
+        if count > 0 {
             let fates =
                 Fates::read(input.bytes(), keys, options.limits, progress).map_err(named)?;
             let mut push = |record: &salvage::Carved<'_>| {
-                failed = sink.push(render(Carved::of(record, &fates, !options.no_values))).err();
-                failed.is_none()
+                sink_failure =
+                    sink.push(render(Carved::of(record, &fates, !options.no_values))).err();
+                sink_failure.is_none()
             };
-            if found == kept.len() as u64 {
+            if count == kept.len() as u64 {
                 kept.iter().all(&mut push);
             } else {
-                selected(&carver, options, progress, push)?;
+                for_each_selected(&carver, options, progress, push)?;
             }
         }
-        match failed {
+
+        match sink_failure {
             Some(error) => Err(sink_error(error)),
-            None => Ok(Long { head: found, sink }),
+            None => Ok(Long { head: count, sink }),
         }
     })
 }
 
-/// Calls `each` for the records that `options` selects, until it returns false. Returns their number.
-fn selected<'a>(
+/// Calls `visit` for the records that `options` selects, until it returns false. Returns their
+/// number.
+fn for_each_selected<'a>(
     carver: &Carver<'a>,
     options: &Options,
     progress: &dyn Progress,
-    mut each: impl FnMut(&salvage::Carved<'a>) -> bool,
+    mut visit: impl FnMut(&salvage::Carved<'a>) -> bool,
 ) -> Result<u64, Error> {
-    let mut found = 0;
+    let mut count = 0;
     let carved = carver.run(progress, &mut |record| {
-        if options.limit.is_some_and(|limit| found >= limit) {
+        if options.limit.is_some_and(|limit| count >= limit) {
             return false;
         }
         if !has_prefix(&record.key, &options.prefix) {
             return true;
         }
-        found += 1;
-        each(record)
+        count += 1;
+        visit(record)
     });
-    carved.map_err(named).map(|()| found)
+    carved.map_err(named).map(|()| count)
 }
 
 /// Unwraps an error about pages, so that it reads the same as in other jobs.
@@ -163,7 +171,8 @@ pub(crate) fn named(error: salvage::Error) -> Error {
 }
 
 impl Carved {
-    fn of<'a>(record: &salvage::Carved<'a>, fates: &Fates<'a>, value: bool) -> Self {
+    /// Describes a carved `record`, with what `fates` says has become of it.
+    fn of<'a>(record: &salvage::Carved<'a>, fates: &Fates<'a>, includes_value: bool) -> Self {
         let (state, tier) = fates.of(record);
         let salvage::Carved { revision, key, value: bytes, fields, .. } = record;
         Self {
@@ -175,7 +184,7 @@ impl Carved {
             version: fields.map(|(_, version, _)| version),
             lease: fields.map(|(.., lease)| format!("{lease:x}")),
             value_bytes: bytes.len(),
-            value: (value && !revision.tombstone).then(|| bytes.to_vec()),
+            value: (includes_value && !revision.tombstone).then(|| bytes.to_vec()),
             page: record.page.0,
             element: record.index,
             offset: record.offset,

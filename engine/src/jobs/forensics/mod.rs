@@ -1,4 +1,4 @@
-//! Jobs that look below the keys: pages, log records, and what damage has left.
+//! Jobs that work below the level of keys: on pages, WAL records, and the remains of a damaged db.
 
 pub mod carve;
 pub mod pages;

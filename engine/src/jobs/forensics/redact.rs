@@ -1,4 +1,5 @@
-//! Writes a copy of a database without its values, to share with others. Structure, sizes and revisions stay the same.
+//! Writes a copy of a database without its values, to share with others. Structure, sizes and
+//! revisions stay the same.
 
 use std::{ops::Range, path::Path};
 
@@ -47,15 +48,17 @@ pub struct Redacted {
     pub kind: Kind,
     /// Length in bytes, which equals the original's.
     pub bytes: u64,
-    /// SHA-256 of the copied database; `None` unless the copy is a snapshot and the original's digest was right.
+    /// SHA-256 of the copied database; `None` unless the copy is a snapshot and the original's
+    /// digest was right.
     #[serde(rename = "sha256", skip_serializing_if = "Option::is_none")]
     pub digest: Option<Digest>,
     /// What happened to keys: `kept` or `replaced`.
     pub keys: &'static str,
     /// Number of pages that could not be parsed. The copy has at most their headers.
     pub blanked_pages: u64,
-    /// The first thousand ranges of such pages. In JSON, each is a pair: the first page, and the page after the last.
-    #[serde(serialize_with = "ranges")]
+    /// The first thousand ranges of such pages. In JSON, each is a pair: the first page, and the
+    /// page after the last.
+    #[serde(serialize_with = "ranges_as_pairs")]
     pub blanked: Vec<Range<u64>>,
     /// Whether both files have the same findings; `None` for a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,8 +83,8 @@ pub struct Redacted {
     pub has_log: bool,
 }
 
-/// Writes a redacted copy of the database at `path` to the file `out`, verifies it, and compares the findings of both.
-/// The file appears only when it is complete.
+/// Writes a redacted copy of the database at `path` to the file `out`, verifies it, and compares
+/// the findings of both. The file appears only when it is complete.
 ///
 /// # Errors
 /// If the input is not a bbolt file or changes meanwhile, or if `out` cannot be written as a file.
@@ -103,11 +106,13 @@ pub fn redact(
             redact_input(input, out, &target, options, progress)
         })
     };
-    file_or_object((path, out), &options.unpacking, progress, write, |done| {
-        (&mut done.output, Some(&mut done.planned))
+    file_or_object((path, out), &options.unpacking, progress, write, |redacted| {
+        (&mut redacted.output, Some(&mut redacted.planned))
     })
 }
 
+/// Writes and publishes the redacted copy of an opened `input`. A dry run only verifies the input,
+/// and checks that the copy would fit.
 fn redact_input(
     input: &Input,
     out: &Path,
@@ -115,11 +120,12 @@ fn redact_input(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Redacted, Error> {
-    let on = Filesystem::of(target.require_file()?);
+    let filesystem = Filesystem::of(target.require_file()?);
     let explain = |error| match error {
         redact::Error::Bolt(error) => input.add_context_to_bolt_error(error),
         error => error.into(),
     };
+
     let image = input.image();
     let copy = if options.dry_run {
         let copy = redact_nothing(&image, progress).map_err(explain)?;
@@ -129,12 +135,14 @@ fn redact_input(
         let staged = redact_file(&image, &options.keys, out, options.access, progress);
         input.publish(staged.map_err(explain)?, progress)?
     };
+
     let files = vec![(out.to_path_buf(), copy.bytes)];
-    let planned = Planned::new(files, Space::of([(&on, copy.bytes)]));
+    let planned = Planned::new(files, Space::of([(&filesystem, copy.bytes)]));
     if options.dry_run {
         planned.check()?;
     }
-    let is_same = copy.lost.is_empty() && copy.gained.is_empty();
+
+    let has_same_findings = copy.lost.is_empty() && copy.gained.is_empty();
     Ok(Redacted {
         output: Output::new(target, options.dry_run),
         kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
@@ -146,7 +154,7 @@ fn redact_input(
         },
         blanked_pages: copy.blanked_pages,
         blanked: copy.blanked,
-        same_findings: (!options.dry_run).then_some(is_same),
+        same_findings: (!options.dry_run).then_some(has_same_findings),
         findings: copy.findings,
         lost: copy.lost,
         gained: copy.gained,
@@ -157,6 +165,6 @@ fn redact_input(
     })
 }
 
-fn ranges<S: Serializer>(ranges: &[Range<u64>], serializer: S) -> Result<S::Ok, S::Error> {
+fn ranges_as_pairs<S: Serializer>(ranges: &[Range<u64>], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(ranges.iter().map(|range| [range.start, range.end]))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Serialize, Serializer};
 
-use super::map::{FilePages, WithinBucket, mapped};
+use super::map::{FilePages, WithinBucket, with_page_map};
 use crate::{
     base::progress::Progress,
     error::Error,
@@ -33,13 +33,13 @@ pub struct Buckets {
 #[non_exhaustive]
 pub struct Bucket {
     /// The bucket's name. JSON has `nameBase64`, and also `name` if it is UTF-8.
-    #[serde(flatten, serialize_with = "name")]
+    #[serde(flatten, serialize_with = "serialize_name")]
     pub name: KeyName,
     /// Nesting level; 1 for a top-level bucket.
     pub level: u64,
-    /// Names of the parent buckets. Of a long path, only the last names are kept, so there may be fewer than `level` −
-    /// 1.
-    #[serde(rename = "withinBase64", serialize_with = "base64")]
+    /// Names of the parent buckets. Of a long path, only the last names are kept, so there may be
+    /// fewer than `level` − 1.
+    #[serde(rename = "withinBase64", serialize_with = "names_as_base64")]
     pub within: Vec<KeyName>,
     /// Root page; `None` for an inline bucket.
     pub root: Option<PageId>,
@@ -71,7 +71,7 @@ pub struct Bucket {
     pub damaged_pages: u64,
 }
 
-fn name<S: Serializer>(name: &KeyName, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_name<S: Serializer>(name: &KeyName, serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct Name<'n> {
@@ -82,7 +82,7 @@ fn name<S: Serializer>(name: &KeyName, serializer: S) -> Result<S::Ok, S::Error>
     Name { name: name.text(), name_base64: name.base64() }.serialize(serializer)
 }
 
-fn base64<S: Serializer>(names: &[KeyName], serializer: S) -> Result<S::Ok, S::Error> {
+fn names_as_base64<S: Serializer>(names: &[KeyName], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(names.iter().map(KeyName::base64))
 }
 
@@ -95,10 +95,10 @@ pub fn buckets(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Buckets>, Error> {
-    mapped(path, &reading.without_hash_check(), false, progress, |db, map| {
+    with_page_map(path, &reading.without_hash_check(), false, progress, |db, map| {
         // The first one is the root bucket, which has no name and contains the top-level buckets.
         let named = map.buckets().iter().enumerate().skip(1);
-        let buckets = named.map(|(number, of)| Bucket::new(map, number, of, db.page_size()));
+        let buckets = named.map(|(number, pages)| Bucket::new(map, number, pages, db.page_size()));
         Ok(Buckets { buckets: buckets.collect(), file: FilePages::new(db, map) })
     })
 }
@@ -115,27 +115,28 @@ impl Bucket {
         self.branch_pages + self.branch_overflow + self.leaf_pages + self.leaf_overflow
     }
 
-    fn new(map: &PageMap, number: usize, of: &BucketPages, page_size: u64) -> Self {
+    /// Describes the bucket with the given `number` in `map`, whose statistics are `pages`.
+    fn new(map: &PageMap, number: usize, pages: &BucketPages, page_size: u64) -> Self {
         let mut within: Vec<KeyName> = map.path(number).into_iter().map(KeyName::from).collect();
         within.pop();
         Self {
-            name: KeyName(of.name.clone()),
-            level: of.level,
+            name: KeyName(pages.name.clone()),
+            level: pages.level,
             within,
-            root: of.root,
-            sequence: of.sequence,
-            depth: of.depth,
-            elements: of.elements,
-            buckets: of.buckets,
-            branch_pages: of.branch_pages,
-            branch_overflow: of.branch_overflow,
-            branch_bytes: (of.branch_pages + of.branch_overflow) * page_size,
-            branch_bytes_used: of.branch_used,
-            leaf_pages: of.leaf_pages,
-            leaf_overflow: of.leaf_overflow,
-            leaf_bytes: (of.leaf_pages + of.leaf_overflow) * page_size,
-            leaf_bytes_used: of.leaf_used,
-            damaged_pages: of.damaged_pages,
+            root: pages.root,
+            sequence: pages.sequence,
+            depth: pages.depth,
+            elements: pages.elements,
+            buckets: pages.buckets,
+            branch_pages: pages.branch_pages,
+            branch_overflow: pages.branch_overflow,
+            branch_bytes: (pages.branch_pages + pages.branch_overflow) * page_size,
+            branch_bytes_used: pages.branch_used,
+            leaf_pages: pages.leaf_pages,
+            leaf_overflow: pages.leaf_overflow,
+            leaf_bytes: (pages.leaf_pages + pages.leaf_overflow) * page_size,
+            leaf_bytes_used: pages.leaf_used,
+            damaged_pages: pages.damaged_pages,
         }
     }
 }

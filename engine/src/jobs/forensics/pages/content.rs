@@ -5,8 +5,8 @@ use std::path::Path;
 use serde::{Serialize, Serializer};
 
 use super::{
-    elements::{Element, elements},
-    map::{FilePages, WithinBucket, mapped},
+    elements::{Element, read_elements},
+    map::{FilePages, WithinBucket, with_page_map},
 };
 use crate::{
     base::progress::Progress,
@@ -31,15 +31,17 @@ pub struct PageContent {
     pub id: PageId,
     /// Offset of the page in bytes from the start of the file.
     pub offset: u64,
-    /// How the page is used; `None` for a page after the end of the database, which JSON calls `unallocated`.
-    #[serde(rename = "type", serialize_with = "usage")]
+    /// How the page is used; `None` for a page after the end of the database, which JSON calls
+    /// `unallocated`.
+    #[serde(rename = "type", serialize_with = "serialize_usage")]
     pub usage: Option<PageUse>,
     /// The bucket that the page belongs to.
     #[serde(rename = "bucketBase64")]
     pub bucket: WithinBucket,
     /// For an overflow page, the page that it continues.
     pub continues: Option<PageId>,
-    /// The first bytes, parsed as a page header. They are arbitrary data in an overflow page or a free page.
+    /// The first bytes, parsed as a page header. They are arbitrary data in an overflow page or a
+    /// free page.
     pub header: PageHeader,
     /// Descriptions of what cannot be read.
     pub problems: Vec<String>,
@@ -50,7 +52,7 @@ pub struct PageContent {
     /// The elements. A free page still has its old ones.
     pub elements: Vec<Element>,
     /// The raw bytes, without those of overflow pages. JSON has them in hex.
-    #[serde(rename = "hex", serialize_with = "in_hex")]
+    #[serde(rename = "hex", serialize_with = "bytes_as_hex")]
     pub bytes: Vec<u8>,
     /// Totals of the file's pages.
     #[serde(skip)]
@@ -76,11 +78,14 @@ pub struct ActiveMeta {
     pub active: bool,
 }
 
-fn usage<S: Serializer>(usage: &Option<PageUse>, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_usage<S: Serializer>(
+    usage: &Option<PageUse>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(usage.map_or("unallocated", PageUse::word))
 }
 
-fn in_hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+fn bytes_as_hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&hex::encode(bytes))
 }
 
@@ -107,10 +112,12 @@ pub fn page(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<PageContent>, Error> {
-    mapped(path, reading, true, progress, |db, map| content(db, map, id))
+    with_page_map(path, reading, true, progress, |db, map| read_page(db, map, id))
 }
 
-fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error> {
+/// Decodes page `id` according to its use. Damage is listed in the result, so the only error is a
+/// page that is not in the file.
+fn read_page(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error> {
     let page = db.page_as_it_stands(id).ok_or_else(|| {
         let last = (db.bytes().len() as u64 / db.page_size()).saturating_sub(1);
         let size = db.page_size();
@@ -119,8 +126,9 @@ fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error>
         );
         Error::new(Cause::Option(message.into()))
     })?;
+
     let usage = map.usage(id);
-    let physical = usize::try_from(db.page_size()).unwrap_or(usize::MAX);
+    let page_size = usize::try_from(db.page_size()).unwrap_or(usize::MAX);
     let mut content = PageContent {
         id,
         offset: id.0.saturating_mul(db.page_size()),
@@ -132,10 +140,11 @@ fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error>
         meta: None,
         freelist: None,
         elements: Vec::new(),
-        bytes: page.bytes().get(..physical).unwrap_or(page.bytes()).to_vec(),
+        bytes: page.bytes().get(..page_size).unwrap_or(page.bytes()).to_vec(),
         file: FilePages::new(db, map),
     };
-    let may_hold_records = holds_records(map, usage);
+
+    let may_hold_records = may_hold_key_records(map, usage);
     match usage {
         Some(PageUse::Meta) => content.read_meta(db),
         Some(PageUse::Freelist) => match Freelist::read(db) {
@@ -145,23 +154,24 @@ fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error>
         // An overflow page has data instead of a header.
         Some(PageUse::Overflow(_)) => {}
         Some(PageUse::Branch(_) | PageUse::Leaf(_) | PageUse::Damaged(_)) => {
-            let wrong = db.page(id).err().map(|error| error.bbolt_message());
-            let (elements, problems) = elements(db, &page.node(), may_hold_records);
+            let page_error = db.page(id).err().map(|error| error.bbolt_message());
+            let (elements, problems) = read_elements(db, &page.node(), may_hold_records);
             (content.elements, content.problems) =
-                (elements, wrong.into_iter().chain(problems).collect());
+                (elements, page_error.into_iter().chain(problems).collect());
             content.problems.dedup();
         }
-        // Show the old elements as far as they can be parsed. Errors do not matter, because nothing uses the page.
+        // Show the old elements as far as they can be parsed. Errors do not matter, because nothing
+        // uses the page.
         Some(PageUse::Free | PageUse::Unreachable) | None => {
-            content.elements = elements(db, &page.node(), may_hold_records).0;
+            content.elements = read_elements(db, &page.node(), may_hold_records).0;
         }
     }
     Ok(content)
 }
 
-/// Returns whether the elements of a page may be records of the key space. For free pages, and in files without a
-/// readable tree, the bucket is unknown, so they may be.
-fn holds_records(map: &PageMap, usage: Option<PageUse>) -> bool {
+/// Returns whether the elements of a page may be records of the key space. For free pages, and in
+/// files without a readable tree, the bucket is unknown, so they may be.
+fn may_hold_key_records(map: &PageMap, usage: Option<PageUse>) -> bool {
     let Some(number) = usage.and_then(PageUse::bucket) else { return true };
     let found = map.buckets().get(usize::from(number));
     map.buckets().is_empty()
@@ -169,6 +179,7 @@ fn holds_records(map: &PageMap, usage: Option<PageUse>) -> bool {
 }
 
 impl PageContent {
+    /// Adds the fields of this meta page, or the reason why it is invalid.
     fn read_meta(&mut self, db: &Db<'_>) {
         let slot = usize::try_from(self.id.0).ok().and_then(|slot| db.metas().slots.get(slot));
         match slot {

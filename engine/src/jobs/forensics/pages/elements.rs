@@ -58,25 +58,26 @@ pub struct StoredRecord {
     pub value_bytes: usize,
 }
 
-/// Reads the elements of `node` and describes what cannot be read. Skips elements that share bytes with earlier ones:
-/// their total size could grow with the square of the page size.
-pub(super) fn elements(
+/// Reads the elements of `node` and describes what cannot be read. Skips elements that share bytes
+/// with earlier ones: their total size could grow with the square of the page size.
+pub(super) fn read_elements(
     db: &Db<'_>,
     node: &Result<Node<'_>, Error>,
     may_hold_records: bool,
 ) -> (Vec<Element>, Vec<String>) {
     let (mut elements, mut problems) = (Vec::new(), Vec::new());
     match node {
-        Ok(Node::Branch(branch)) => of_branch(branch, &mut elements, &mut problems),
+        Ok(Node::Branch(branch)) => read_branch(branch, &mut elements, &mut problems),
         Ok(Node::Leaf(leaf)) => {
-            of_leaf(db, leaf, may_hold_records, &mut elements, &mut problems);
+            read_leaf(db, leaf, may_hold_records, &mut elements, &mut problems);
         }
         Err(error) => problems.push(error.to_string()),
     }
     (elements, problems)
 }
 
-fn of_branch(branch: &Branch<'_>, elements: &mut Vec<Element>, problems: &mut Vec<String>) {
+/// Adds the readable elements of `branch` to `elements`, and describes the others in `problems`.
+fn read_branch(branch: &Branch<'_>, elements: &mut Vec<Element>, problems: &mut Vec<String>) {
     for index in 0..branch.disjoint() {
         match branch.child(index) {
             Ok(child) => {
@@ -92,7 +93,9 @@ fn of_branch(branch: &Branch<'_>, elements: &mut Vec<Element>, problems: &mut Ve
     }
 }
 
-fn of_leaf(
+/// Adds the readable elements of `leaf` to `elements`, and describes the others in `problems`. If
+/// the page `may_hold_records`, each element is also decoded as a record of the key space.
+fn read_leaf(
     db: &Db<'_>,
     leaf: &Leaf<'_>,
     may_hold_records: bool,

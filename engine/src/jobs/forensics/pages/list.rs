@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::map::{FilePages, WithinBucket, items, mapped};
+use super::map::{FilePages, WithinBucket, element_count, with_page_map};
 use crate::{
     base::progress::Progress,
     error::Error,
@@ -39,8 +39,8 @@ pub struct Page {
     pub flags: Option<PageFlags>,
 }
 
-/// Lists the pages of the file at `path` in order. Calls `begin` to create a sink, and `render` to convert each page
-/// for it.
+/// Lists the pages of the file at `path` in order. Calls `begin` to create a sink, and `render` to
+/// convert each page for it.
 ///
 /// # Errors
 /// If the file cannot be read or is not a bbolt file, or if the sink fails.
@@ -51,10 +51,10 @@ pub fn pages<T, S: Sink<T>>(
     render: impl Fn(Page) -> T,
     begin: impl Fn(&FilePages) -> S,
 ) -> Result<Answered<Long<FilePages, S>>, Error> {
-    mapped(path, &reading.without_hash_check(), true, progress, |db, map| {
+    with_page_map(path, &reading.without_hash_check(), true, progress, |db, map| {
         let head = FilePages::new(db, map);
         let mut sink = begin(&head);
-        for page in listed(db, map) {
+        for page in listed_pages(db, map) {
             sink.push(render(page)).map_err(sink_error)?;
         }
         Ok(Long { head, sink })
@@ -62,14 +62,14 @@ pub fn pages<T, S: Sink<T>>(
 }
 
 /// Returns all pages except overflow pages, like bbolt's own page listing.
-fn listed<'m>(db: &'m Db<'_>, map: &'m PageMap) -> impl Iterator<Item = Page> + 'm {
+fn listed_pages<'m>(db: &'m Db<'_>, map: &'m PageMap) -> impl Iterator<Item = Page> + 'm {
     // `PageMap` counts the freelist's overflow pages as freelist pages; skip those too.
     let continues_freelist = |id, usage| {
         usage == PageUse::Freelist && !map.buckets().is_empty() && db.meta().freelist != Some(id)
     };
     map.runs()
         .filter(|run| !matches!(run.usage, PageUse::Overflow(_)))
-        .flat_map(|run| (0..run.pages).map(move |at| (PageId(run.first.0 + at), run.usage)))
+        .flat_map(|run| (0..run.pages).map(move |offset| (PageId(run.first.0 + offset), run.usage)))
         .filter(move |(id, usage)| !continues_freelist(*id, *usage))
         .map(|(id, usage)| {
             let header = db.header(id).ok();
@@ -78,7 +78,7 @@ fn listed<'m>(db: &'m Db<'_>, map: &'m PageMap) -> impl Iterator<Item = Page> + 
                 id,
                 usage,
                 bucket: WithinBucket::of(map, Some(usage)),
-                items: items(usage, db, id),
+                items: element_count(usage, db, id),
                 overflow,
                 flags: header.map(|header| header.flags),
             }

@@ -38,8 +38,8 @@ pub struct FilePages {
     /// Number of further problems.
     #[serde(skip)]
     pub more_problems: u64,
-    /// Whether no meta page is valid. The use of each page then comes from its own header, and the page size is the one
-    /// that fits most headers.
+    /// Whether no meta page is valid. The use of each page then comes from its own header, and the
+    /// page size is the one that fits most headers.
     #[serde(skip)]
     pub by_headers: bool,
     /// The missing end of the file; `None` if the file is complete.
@@ -47,20 +47,20 @@ pub struct FilePages {
     pub missing_tail: Option<MissingTail>,
 }
 
-/// Something that cannot be read.
+/// A part of the file that cannot be read.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
     /// The kind of damage.
     pub code: Code,
     /// The damaged place.
-    #[serde(rename = "where", serialize_with = "text")]
+    #[serde(rename = "where", serialize_with = "place_as_text")]
     pub place: Place,
     /// Describes the damage.
     pub message: String,
 }
 
-fn text<S: Serializer>(place: &Place, serializer: S) -> Result<S::Ok, S::Error> {
+fn place_as_text<S: Serializer>(place: &Place, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(place)
 }
 
@@ -146,30 +146,31 @@ impl Serialize for WithinBucket {
     }
 }
 
-/// Maps the pages of the file at `path`, damaged or not, and calls `look`. If no meta page is valid and
-/// `headers_will_do`, takes the use of each page from its own header.
-pub(super) fn mapped<T>(
+/// Maps the pages of the file at `path`, damaged or not, and calls `query`. If no meta page is
+/// valid and the caller `accepts_headers`, takes the use of each page from its own header.
+pub(super) fn with_page_map<T>(
     path: &Path,
     reading: &Options,
-    headers_will_do: bool,
+    accepts_headers: bool,
     progress: &dyn Progress,
-    look: impl Fn(&Db<'_>, &PageMap) -> Result<T, Error>,
+    query: impl Fn(&Db<'_>, &PageMap) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    let alone = Options { no_wal: true, any_program: true, ..reading.without_salvage() };
-    ask(path, &alone, progress, |input: &Input| match input.database() {
-        Ok(db) => look(&db, &PageMap::read(&db, progress)?),
-        Err(why) => {
-            let without_meta = Db::without_meta(input.bytes(), Limits::default(), &why);
-            match without_meta.filter(|_| headers_will_do) {
-                Some(db) => look(&db, &PageMap::by_headers(&db, why)),
-                None => Err(input.add_context_to_bolt_error(why)),
+    let db_only = Options { no_wal: true, any_program: true, ..reading.without_salvage() };
+    ask(path, &db_only, progress, |input: &Input| match input.database() {
+        Ok(db) => query(&db, &PageMap::read(&db, progress)?),
+        Err(error) => {
+            let without_meta = Db::without_meta(input.bytes(), Limits::default(), &error);
+            match without_meta.filter(|_| accepts_headers) {
+                Some(db) => query(&db, &PageMap::by_headers(&db, error)),
+                None => Err(input.add_context_to_bolt_error(error)),
             }
         }
     })
 }
 
-/// Returns the number of elements in page `id`, or `None` for a free page.
-pub(super) fn items(usage: PageUse, db: &Db<'_>, id: PageId) -> Option<u64> {
+/// Returns the number of elements in page `id`, or `None` for a free or overflow page. A long
+/// freelist stores its count after the header.
+pub(super) fn element_count(usage: PageUse, db: &Db<'_>, id: PageId) -> Option<u64> {
     use crate::formats::bolt::layout;
     let header = db.header(id).ok()?;
     match usage {

@@ -1,4 +1,5 @@
-//! Shows the pages of any bbolt file, even a damaged one: all pages, a single page, or those of each bucket.
+//! Shows the pages of any bbolt file, even a damaged one: all pages, a single page, or those of
+//! each bucket.
 //!
 //! These jobs ignore the WAL. Start reading at `map`, which determines how each page is used.
 

@@ -2,7 +2,7 @@
 
 use serde::{Serialize, Serializer};
 
-use super::judged::Judged;
+use super::judged::VerifiedDb;
 use crate::{
     base::finding::{Code, Finding, Severity, by_cause},
     base::ids::ClusterId,
@@ -17,7 +17,7 @@ use crate::{
 #[non_exhaustive]
 pub struct Salvaged {
     /// The output file or directory. JSON calls its path `output`.
-    #[serde(flatten, serialize_with = "output")]
+    #[serde(flatten, serialize_with = "serialize_output")]
     pub output: Output,
     /// `db` or `data-dir`.
     pub kind: &'static str,
@@ -36,7 +36,8 @@ pub struct Salvaged {
     pub report: Report,
     /// Keys that may differ from those in the undamaged file, in key order.
     pub doubtful: Vec<Doubtful>,
-    /// Keys that the result lacks, although the WAL puts them in a request that may depend on lost records.
+    /// Keys that the result lacks, although the WAL puts them in a request that may depend on lost
+    /// records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub possibly_missing: Vec<KeyName>,
     /// Records that are damaged in the source and were copied unchanged.
@@ -50,7 +51,8 @@ pub struct Salvaged {
     pub cluster_id: Option<ClusterId>,
     /// The members that got a data dir.
     pub restored: Vec<DataDir>,
-    /// If the input has more voters than the new cluster has members: these voters, as `name=url,…`.
+    /// If the input has more voters than the new cluster has members: these voters, as
+    /// `name=url,…`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub old_cluster: Option<String>,
     /// How much of the saved state is known to be committed.
@@ -59,7 +61,8 @@ pub struct Salvaged {
     /// The created files and the space that they need.
     #[serde(flatten)]
     pub planned: Planned,
-    /// Findings of the verification of the result, and warnings to read before the new cluster starts.
+    /// Findings of the verification of the result, and warnings to read before the new cluster
+    /// starts.
     #[serde(serialize_with = "by_cause")]
     pub findings: Vec<Finding>,
 }
@@ -84,11 +87,11 @@ pub struct LogUse {
     /// Raft index of the last entry that the db already had; `None` if the WAL was not applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after_index: Option<u64>,
-    /// Whether the output was created from the WAL alone, because the db lacks records and the WAL has all entries. The
-    /// numbers of records and the lost pages still describe the damaged db.
+    /// Whether the output was created from the WAL alone, because the db lacks records and the WAL
+    /// has all entries. The numbers of records and the lost pages still describe the damaged db.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaces_db: bool,
-    /// Number of records that the db had lost, and the WAL gave.
+    /// Number of records that the db had lost, and that the WAL supplied.
     #[serde(skip_serializing_if = "is_zero")]
     pub records_supplied: u64,
     /// Why the WAL was not applied; `None` if it was, or if there was none to apply.
@@ -100,7 +103,7 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-fn output<S: Serializer>(output: &Output, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_output<S: Serializer>(output: &Output, serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct Json<'o> {
@@ -115,7 +118,7 @@ fn output<S: Serializer>(output: &Output, serializer: S) -> Result<S::Ok, S::Err
 
 /// What was created from the saved db.
 #[derive(Default)]
-pub(super) struct Made {
+pub(super) struct CreatedOutput {
     pub(super) kind: &'static str,
     pub(super) cluster_id: Option<ClusterId>,
     pub(super) restored: Vec<DataDir>,
@@ -127,45 +130,50 @@ pub(super) struct Made {
 }
 
 impl Salvaged {
-    /// Creates the answer. Without a WAL, `committed` is `None` and all saved data counts as committed.
+    /// Creates the answer. Without a WAL, `committed` is `None` and all saved data counts as
+    /// committed.
     pub(super) fn new(
         output: Output,
-        judged: Judged,
+        verified: VerifiedDb,
         wal: LogUse,
         committed: Option<Committed>,
-        made: Made,
+        created: CreatedOutput,
     ) -> Self {
         let (revision, compact_revision) =
-            made.revisions.unwrap_or((judged.revision, judged.compact_revision));
-        let all = Committed { entries_uncommitted: 0, revision_committed: Some(judged.revision) };
-        let findings: Vec<Finding> = judged.findings.into_iter().chain(made.findings).collect();
+            created.revisions.unwrap_or((verified.revision, verified.compact_revision));
+        let all_committed =
+            Committed { entries_uncommitted: 0, revision_committed: Some(verified.revision) };
+        let findings: Vec<Finding> =
+            verified.findings.into_iter().chain(created.findings).collect();
         let is_damaged = findings.iter().any(|finding| finding.severity == Severity::Damage);
+
         let mut salvaged = Self {
             output,
-            kind: made.kind,
+            kind: created.kind,
             whole: false,
             revision,
             compact_revision,
-            source_compact_revision: judged.report.compact_revision,
-            keys: KeyCounts { live: judged.live_keys, doubtful: judged.doubtful.len() as u64 },
-            report: judged.report,
-            doubtful: judged.doubtful,
-            possibly_missing: judged.possibly_missing,
-            damaged_records: judged.damaged,
-            freed_may_help: judged.freed_may_help,
+            source_compact_revision: verified.report.compact_revision,
+            keys: KeyCounts { live: verified.live_keys, doubtful: verified.doubtful.len() as u64 },
+            report: verified.report,
+            doubtful: verified.doubtful,
+            possibly_missing: verified.possibly_missing,
+            damaged_records: verified.damaged,
+            freed_may_help: verified.freed_may_help,
             wal,
-            cluster_id: made.cluster_id,
-            restored: made.restored,
-            old_cluster: made.old_cluster,
-            committed: committed.unwrap_or(all),
-            planned: made.planned,
+            cluster_id: created.cluster_id,
+            restored: created.restored,
+            old_cluster: created.old_cluster,
+            committed: committed.unwrap_or(all_committed),
+            planned: created.planned,
             findings,
         };
         salvaged.whole = salvaged.is_all_there() && !is_damaged;
         salvaged
     }
 
-    /// Returns whether nothing is lost or doubtful. Some records may still be as damaged as they are in the source.
+    /// Returns whether nothing is lost or doubtful. Some records may still be as damaged as they
+    /// are in the source.
     pub fn is_all_there(&self) -> bool {
         self.report.is_whole()
             && self.doubtful.is_empty()

@@ -1,6 +1,6 @@
 //! Records in a saved db what it lacks, so that a later recovery does not take it for complete.
 
-use super::log::Saved;
+use super::log::SavedDb;
 use crate::{
     base::limits::Limits,
     error::{Cause, Error},
@@ -10,10 +10,10 @@ use crate::{
     keyspace::schema::{Store, bucket, salvaged::SalvageRecord},
 };
 
-/// Adds the record to `saved`, unless nothing is lost. `report` describes the db before the WAL
-/// was applied, and `earlier` is the record of a source that was itself salvaged.
+/// Adds a [`SalvageRecord`] to `saved`, unless nothing is lost. `report` describes the db before
+/// the WAL was applied, and `earlier` is the record of a source that was itself salvaged.
 pub(super) fn record_gaps(
-    saved: &mut Saved,
+    saved: &mut SavedDb,
     report: &Report,
     earlier: Option<SalvageRecord>,
     may_any_record_be_wrong: bool,
@@ -22,7 +22,7 @@ pub(super) fn record_gaps(
     let db = Db::from_bytes(saved.source.bytes(), limits)?;
     let revision = KeySpace::open(&Store::new(db))?.current_revision();
 
-    let mut record = gaps_of(report, revision, saved.named.is_some());
+    let mut record = gaps_of(report, revision, saved.doubtful_keys.is_some());
     if may_any_record_be_wrong {
         record.unverified.add([1..=revision]);
     }
@@ -41,9 +41,13 @@ pub(super) fn record_gaps(
     Ok(())
 }
 
+/// Lists the missing and the unverified revisions, and the incomplete buckets. `latest_revision` is
+/// the revision after the WAL was applied.
 fn gaps_of(report: &Report, latest_revision: i64, is_replay_doubtful: bool) -> SalvageRecord {
-    let incomplete_buckets = report.buckets.iter().filter(|it| {
-        it.from != BucketFrom::Tree && it.name != bucket::KEY && bucket::ALL.contains(&&*it.name)
+    let incomplete_buckets = report.buckets.iter().filter(|saved| {
+        saved.from != BucketFrom::Tree
+            && saved.name != bucket::KEY
+            && bucket::ALL.contains(&&*saved.name)
     });
     let mut record = SalvageRecord {
         finished_compaction: report.compact_revision.max(0),
@@ -51,6 +55,7 @@ fn gaps_of(report: &Report, latest_revision: i64, is_replay_doubtful: bool) -> S
         incomplete_buckets: incomplete_buckets.map(|it| it.name.clone()).collect(),
         ..SalvageRecord::default()
     };
+
     let after_end = latest_revision.saturating_add(1);
     let last_in_db = report.revision.max(report.compact_revision).max(1);
     if report.keys_are_whole() {

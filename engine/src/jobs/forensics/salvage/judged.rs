@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Options, log::Saved};
+use super::{Options, log::SavedDb};
 use crate::{
     base::finding::{Code, Finding, Severity},
     base::progress::Progress,
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// A saved db after its verification.
-pub(super) struct Judged {
+pub(super) struct VerifiedDb {
     pub(super) report: Report,
     /// Length of the db in bytes.
     pub(super) bytes: u64,
@@ -31,10 +31,11 @@ pub(super) struct Judged {
     pub(super) findings: Vec<Finding>,
 }
 
-impl Judged {
-    /// Verifies `saved`, and determines which keys are doubtful or may be missing.
+impl VerifiedDb {
+    /// Verifies `saved`, and determines which keys are doubtful. Those of `doubtfully_put_keys`
+    /// that are not live in it may be missing.
     pub(super) fn new(
-        saved: &Saved,
+        saved: &SavedDb,
         report: Report,
         mut doubtfully_put_keys: BTreeSet<Vec<u8>>,
         options: &Options,
@@ -52,20 +53,21 @@ impl Judged {
             findings.extend_from_slice(&saved.gaps_before_compaction);
         }
 
-        let space = KeySpace::open(&Store::new(db))?;
-        let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
+        let key_space = KeySpace::open(&Store::new(db))?;
+        let index = KeyIndex::latest(&key_space, progress)?;
         if !doubtfully_put_keys.is_empty() {
             index.for_each_live(|record| {
                 doubtfully_put_keys.remove(record.kv.key);
             })?;
         }
-        let replayed = saved.named.as_ref().map(|named| |key: &[u8]| named.contains(key));
+
+        let is_replayed = saved.doubtful_keys.as_ref().map(|keys| |key: &[u8]| keys.contains(key));
         Ok(Self {
             bytes: db.size_bytes(),
-            revision: space.current_revision(),
-            compact_revision: space.compact_revision(),
+            revision: key_space.current_revision(),
+            compact_revision: key_space.compact_revision(),
             live_keys: index.live_keys(),
-            doubtful: doubtful(&index, &report, replayed.as_ref().map(|names| names as _))?,
+            doubtful: doubtful(&index, &report, is_replayed.as_ref().map(|test| test as _))?,
             possibly_missing: doubtfully_put_keys.into_iter().map(KeyName).collect(),
             damaged,
             freed_may_help: !options.include_freed && findings.iter().any(is_revision_gap),
@@ -74,7 +76,8 @@ impl Judged {
         })
     }
 
-    /// Adds the holes that the WAL has left in the `filled` db, and the keys that they leave in doubt.
+    /// Adds the holes that the WAL has left in the `filled` db, and the keys that they leave in
+    /// doubt.
     pub(super) fn add_doubts(
         &mut self,
         filled: &DbFilledFromWal,
@@ -82,24 +85,26 @@ impl Judged {
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         let JoinReport {
-            missing_data: holes,
-            unverified_data: unsettled,
-            unverified_keys: doubtful_keys,
-            replay_start_revision: replayed_after,
+            missing_data,
+            unverified_data,
+            unverified_keys,
+            replay_start_revision,
             ..
         } = &filled.merge_report;
-        let told = holes.iter().chain(unsettled);
-        self.findings.extend(told.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
-        if holes.is_empty() {
+        let unresolved = missing_data.iter().chain(unverified_data);
+        self.findings
+            .extend(unresolved.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
+        if missing_data.is_empty() {
             return Ok(());
         }
+
         let db = Db::from_bytes(filled.db.bytes(), options.limits)?;
-        let space = KeySpace::open(&Store::new(db))?;
-        KeyIndex::build(space.bucket(), i64::MAX, progress)?.for_each_live(|record| {
+        let key_space = KeySpace::open(&Store::new(db))?;
+        KeyIndex::latest(&key_space, progress)?.for_each_live(|record| {
             let (key, revision) = (record.kv.key.into(), record.key.revision);
-            let doubt = match revision.main > *replayed_after {
+            let doubt = match revision.main > *replay_start_revision {
                 true => Some(Doubt::Replayed),
-                false => doubtful_keys.binary_search(&key).is_ok().then_some(Doubt::LaterLost),
+                false => unverified_keys.binary_search(&key).is_ok().then_some(Doubt::LaterLost),
             };
             self.doubtful.extend(doubt.map(|doubt| Doubtful { key, revision, doubt }));
         })?;

@@ -1,6 +1,6 @@
 //! Opens the WAL of a damaged member, and describes how the saved db has used it.
 
-use super::{LogUse, Options, named::Named};
+use super::{LogUse, Options, named::WrittenKeys};
 use crate::{
     base::finding::{Code, Finding, Place},
     base::{progress::Progress, source::Source},
@@ -18,68 +18,78 @@ use crate::{
     keyspace::snapshot::{Depth, verify_records},
 };
 
-/// Opens the WAL of `input`. Returns `None` if `input` is not a member or the caller does not want the WAL.
+/// Opens the WAL of `input`. Returns `None` if `input` is not a member or the caller does not want
+/// the WAL.
 pub(super) fn open_wal(
     input: &Input,
     options: &Options,
 ) -> Result<Option<(MemberFiles, RaftFiles)>, Error> {
     let Some((_, member)) = &input.located().member else {
-        let asks_for_log = options.wal_dir.is_some() || options.commit != <_>::default();
+        let has_wal_options = options.wal_dir.is_some() || options.commit != <_>::default();
         let path = input.located().path.clone();
-        return if asks_for_log { Err(member::Error::NoMember { path }.into()) } else { Ok(None) };
+        return if has_wal_options {
+            Err(member::Error::NoMember { path }.into())
+        } else {
+            Ok(None)
+        };
     };
     if options.no_wal {
         return Ok(None);
     }
+
     let files = options.unpacking.member_files(member, options.wal_dir.as_deref())?;
-    let raft = RaftFiles::open_with(&files, options.access, &|path, access| {
+    let raft_files = RaftFiles::open_with(&files, options.access, &|path, access| {
         input.open_member_file(path, access)
     })?;
-    Ok(Some((files, raft)))
+    Ok(Some((files, raft_files)))
 }
 
 /// A saved db after its WAL, if any, was applied.
-pub(super) struct Saved {
+pub(super) struct SavedDb {
     pub(super) source: Source,
     /// The changes that `source` has and its file lacks, in order.
     pub(super) patches: Vec<Patched>,
     pub(super) log: LogUse,
     /// How much of the state is known to be committed; `None` if no WAL was applied.
     pub(super) committed: Option<Committed>,
-    /// The keys that the WAL may have had to change; `None` unless entries were applied to an incomplete db.
-    pub(super) named: Option<Named>,
+    /// The keys that the applied entries may have changed on the member; `None` unless entries were
+    /// applied to an incomplete db.
+    pub(super) doubtful_keys: Option<WrittenKeys>,
     /// The revisions that the db lacked before the WAL compacted it. The result may not show them.
     pub(super) gaps_before_compaction: Vec<Finding>,
 }
 
-impl Saved {
-    /// Applies `log` to the saved db `source`. If that is not possible, records why.
-    pub(super) fn with_log(
+impl SavedDb {
+    /// Applies `wal` to the saved db `source`. If that is not possible, records why.
+    pub(super) fn with_wal(
         source: Source,
-        log: Option<Result<ApplicableWal<'_>, WalMismatch>>,
+        wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
         report: &Report,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let log = match log {
-            None => return Ok(Self::without_log(source, None)),
-            Some(Err(why)) => return Ok(Self::without_log(source, Some(why.to_string()))),
-            Some(Ok(log)) => log,
+        let wal = match wal {
+            None => return Ok(Self::without_wal(source, None)),
+            Some(Err(mismatch)) => {
+                return Ok(Self::without_wal(source, Some(mismatch.to_string())));
+            }
+            Some(Ok(wal)) => wal,
         };
+
         let db = Db::from_bytes(source.bytes(), options.limits)?;
-        let replayed = match log.apply(&db, progress)? {
+        let replayed = match wal.apply(&db, progress)? {
             Ok(replayed) => replayed,
-            // If a meta page was lost, the salvage ignored the pages of its last commit because the WAL contains the
-            // same changes. Without the WAL, the result would therefore lack data.
+            // If a meta page was lost, the salvage ignored the pages of its last commit because the
+            // WAL contains the same changes. Without the WAL, the result would therefore lack data.
             Err(error) if report.source.metas == 1 => {
                 return Err(Error::new(NotReplayed::new(error))
                     .with_message_prefix("nothing was written because the WAL cannot be applied")
                     .hint(Hint::DbAlone));
             }
-            Err(error) => return Ok(Self::without_log(source, Some(error.to_string()))),
+            Err(error) => return Ok(Self::without_wal(source, Some(error.to_string()))),
         };
 
-        let applied_entries = || log.entries_after_db_up_to(replayed.report.target.index);
+        let applied_entries = || wal.pending_entries(replayed.report.target.index);
         let gaps_before_compaction = if applied_entries().any(LoggedEntry::is_compaction) {
             find_revision_gaps(&db, progress)?
         } else {
@@ -94,10 +104,10 @@ impl Saved {
         let mut requests = applied_entries().filter_map(LoggedEntry::request);
         let is_incomplete = replayed.report.applied > 0
             && (!report.keys_are_whole() || requests.any(|request| lost.may_decide(&request)));
-        let named = is_incomplete.then(|| Named::by(applied_entries()));
+        let doubtful_keys = is_incomplete.then(|| WrittenKeys::from_entries(applied_entries()));
         Ok(Self {
             patches: Vec::from_iter(replayed.patched),
-            named,
+            doubtful_keys,
             gaps_before_compaction,
             ..Self::replayed(source, &replayed.report)
         })
@@ -130,7 +140,7 @@ impl Saved {
         Self::unpatched(source, log, committed)
     }
 
-    fn without_log(source: Source, not_applied: Option<String>) -> Self {
+    fn without_wal(source: Source, not_applied: Option<String>) -> Self {
         let log = LogUse { not_applied, ..LogUse::default() };
         Self::unpatched(source, log, None)
     }
@@ -141,12 +151,14 @@ impl Saved {
             patches: Vec::new(),
             log,
             committed,
-            named: None,
+            doubtful_keys: None,
             gaps_before_compaction: Vec::new(),
         }
     }
 }
 
+/// Reports the revisions that `db` lacks. This must run before the replay, because a replayed
+/// compaction can hide them.
 fn find_revision_gaps(db: &Db<'_>, progress: &dyn Progress) -> Result<Vec<Finding>, Error> {
     let findings = verify_records(db, Depth::All, progress)?;
     let gaps = findings.iter().filter(|finding| finding.code == Code::RevisionGap);

@@ -7,26 +7,27 @@ use crate::{
     input::replay::kv::Interval,
 };
 
-/// The keys that entries name for a put or a deletion, in any branch of a transaction. On an incomplete db, a
-/// transaction can take the wrong branch, and so leave a key unchanged that the member changed.
+/// The keys that entries name for a put or a deletion, in any branch of a transaction. On an
+/// incomplete db, a transaction can take the wrong branch, and so leave a key unchanged that the
+/// member changed.
 #[derive(Debug, Default)]
-pub(super) struct Named {
+pub(super) struct WrittenKeys {
     /// Ranges in order and without overlaps: the first key and the exclusive end, if there is one.
     ranges: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-impl Named {
-    pub(super) fn by<'e>(entries: impl Iterator<Item = &'e LoggedEntry<'e>>) -> Self {
-        let mut named = Self::default();
+impl WrittenKeys {
+    pub(super) fn from_entries<'e>(entries: impl Iterator<Item = &'e LoggedEntry<'e>>) -> Self {
+        let mut written = Self::default();
         for request in entries.filter_map(LoggedEntry::request) {
             for write in request.writes() {
-                named.add(match write {
+                written.add(match write {
                     KeyWrite::Put(put) => Interval::new(&put.key, &[]),
                     KeyWrite::Delete(delete) => Interval::new(&delete.key, &delete.range_end),
                 });
             }
         }
-        named.joined()
+        written.merged()
     }
 
     fn add(&mut self, keys: Interval<'_>) {
@@ -34,12 +35,13 @@ impl Named {
         self.ranges.push((keys.from().to_vec(), end.or_else(|| keys.end().map(<[u8]>::to_vec))));
     }
 
-    fn joined(mut self) -> Self {
+    /// Sorts the ranges, and merges those that touch or overlap.
+    fn merged(mut self) -> Self {
         self.ranges.sort_unstable();
-        self.ranges.dedup_by(|(from, to), (_, end)| {
-            let overlaps = end.as_ref().is_none_or(|end| *from <= *end);
+        self.ranges.dedup_by(|(next_start, next_end), (_, end)| {
+            let overlaps = end.as_ref().is_none_or(|end| *next_start <= *end);
             if overlaps {
-                *end = end.take().zip(to.take()).map(|(end, to)| end.max(to));
+                *end = end.take().zip(next_end.take()).map(|(end, next_end)| end.max(next_end));
             }
             overlaps
         });
@@ -47,13 +49,14 @@ impl Named {
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
-        let after = self.ranges.partition_point(|(from, _)| from.as_slice() <= key);
-        let range = after.checked_sub(1).and_then(|at| self.ranges.get(at));
+        let after = self.ranges.partition_point(|(start, _)| start.as_slice() <= key);
+        let range = after.checked_sub(1).and_then(|index| self.ranges.get(index));
         range.is_some_and(|(_, end)| end.as_deref().is_none_or(|end| key < end))
     }
 }
 
-/// The keys that `entries` may have left with a value: no later request is certain to delete them.
+/// Returns the keys that `entries` may have left with a value, because one of them puts the key and
+/// no later one is certain to delete it.
 pub(super) fn keys_possibly_put<'e>(
     entries: impl Iterator<Item = &'e LoggedEntry<'e>>,
 ) -> BTreeSet<Vec<u8>> {
@@ -82,13 +85,13 @@ mod tests {
 
     #[test]
     fn a_key_inside_a_range_does_not_hide_the_range() {
-        let mut named = Named::default();
+        let mut written = WrittenKeys::default();
         for (key, end) in [("c", ""), ("b", "e"), ("h", "a"), ("g", ""), ("x", "\0"), ("y", "")] {
-            named.add(Interval::new(key.as_bytes(), end.as_bytes()));
+            written.add(Interval::new(key.as_bytes(), end.as_bytes()));
         }
-        let named = named.joined();
-        let keys: Vec<u8> = (b'a'..=b'z').filter(|key| named.contains(&[*key])).collect();
+        let written = written.merged();
+        let keys: Vec<u8> = (b'a'..=b'z').filter(|key| written.contains(&[*key])).collect();
         assert_eq!(keys, b"bcdgxyz");
-        assert!(!named.contains(b"g0"));
+        assert!(!written.contains(b"g0"));
     }
 }

@@ -50,24 +50,28 @@ impl Destination {
 }
 
 /// A destination that was checked: it is writable and lies outside the input.
-pub(super) enum Place<'d> {
+pub(super) enum CheckedDestination<'d> {
     File(Target, Option<Owner>),
     DataDirs(Box<restore::Plan>, &'d restore::Options),
 }
 
-impl<'d> Place<'d> {
+impl<'d> CheckedDestination<'d> {
+    /// Checks that `destination` can be written, and that it lies outside the input files
+    /// `sources`.
     pub(super) fn find(
         sources: &[&Path],
         destination: &'d Destination,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         Ok(match destination {
-            Destination::Db { path, owner } => {
-                Place::File(file_target(sources, path, OutputKind::Backup, progress)?, *owner)
-            }
-            Destination::DataDirs(options) => {
-                Place::DataDirs(restore_plan(sources, options, progress)?.into(), options)
-            }
+            Destination::Db { path, owner } => CheckedDestination::File(
+                file_target(sources, path, OutputKind::Backup, progress)?,
+                *owner,
+            ),
+            Destination::DataDirs(options) => CheckedDestination::DataDirs(
+                restore_plan(sources, options, progress)?.into(),
+                options,
+            ),
         })
     }
 
@@ -75,8 +79,8 @@ impl<'d> Place<'d> {
     pub(super) fn output(&self, destination: &Destination, dry_run: bool) -> Output {
         let path = destination.path().to_path_buf();
         match self {
-            Place::File(target, _) => Output::new(target, dry_run),
-            Place::DataDirs(..) => Output { dry_run, path, ..Output::default() },
+            CheckedDestination::File(target, _) => Output::new(target, dry_run),
+            CheckedDestination::DataDirs(..) => Output { dry_run, path, ..Output::default() },
         }
     }
 
@@ -85,8 +89,8 @@ impl<'d> Place<'d> {
     pub(super) fn planned(&self, destination: &Destination, bytes: u64) -> Planned {
         let path = destination.path();
         let (file, members) = match self {
-            Place::File(target, _) => (target.file().unwrap_or(path), &[][..]),
-            Place::DataDirs(plan, _) => (path, plan.members.as_slice()),
+            CheckedDestination::File(target, _) => (target.file().unwrap_or(path), &[][..]),
+            CheckedDestination::DataDirs(plan, _) => (path, plan.members.as_slice()),
         };
 
         // A data dir or a WAL dir may be a mount point, so these paths lie inside them.
@@ -97,12 +101,13 @@ impl<'d> Place<'d> {
             files.push((Filesystem::of(&member_dir), bytes));
             files.push((Filesystem::of(&wal_dir.join("0.wal")), SEGMENT_BYTES));
         }
-        let space = Space::of(files.iter().map(|(on, bytes)| (on, *bytes)));
+        let space = Space::of(files.iter().map(|(filesystem, bytes)| (filesystem, *bytes)));
         Planned::new(vec![(path.to_path_buf(), bytes)], space)
     }
 }
 
-/// The file that the db is written to: either the output file under a temporary name, or an unnamed temporary file.
+/// The file that the db is written to: either the output file under a temporary name, or an unnamed
+/// temporary file.
 pub(super) enum DbFile {
     Staged(Stage, Option<Owner>),
     /// The output can only be appended to, so it becomes a copy of the unnamed file.
@@ -111,8 +116,10 @@ pub(super) enum DbFile {
 }
 
 impl DbFile {
+    /// Creates the file for a db of `size_bytes`. It is unnamed in a dry run, and if the output is
+    /// data dirs, which are restored from it later.
     pub(super) fn create(
-        place: &Place<'_>,
+        checked: &CheckedDestination<'_>,
         destination: &Destination,
         options: &Options,
         size_bytes: u64,
@@ -123,8 +130,9 @@ impl DbFile {
             spool.reserve(size_bytes).map_err(archive_error_at(path))?;
             Ok(spool.into_file())
         };
-        Ok(match place {
-            Place::File(target, owner) if !dry_run => {
+
+        Ok(match checked {
+            CheckedDestination::File(target, owner) if !dry_run => {
                 let stage = Stage::of(target)?;
                 if stage.is_append_only()? {
                     DbFile::Spooled(spool()?, stage, *owner)
@@ -132,7 +140,7 @@ impl DbFile {
                     DbFile::Staged(stage, *owner)
                 }
             }
-            Place::DataDirs(..) if !dry_run => {
+            CheckedDestination::DataDirs(..) if !dry_run => {
                 let file = unnamed(path).map_err(IoError::at("make a temporary file", path))?;
                 DbFile::Unnamed(file.map_or_else(spool, Ok)?)
             }
@@ -153,23 +161,26 @@ impl DbFile {
         destination: &Destination,
         access: Access,
     ) -> Result<Source, Error> {
-        // A share may change the times of a file some seconds after a write.
+        // A network share may change the times of a file some seconds after a write.
         Ok(Source::open_file(self.handle(), destination.path(), access)?.private())
     }
 
-    /// Writes the `patches`, and syncs and closes the output file.
+    /// Writes the `patches`, and syncs and closes the output file, which the caller must then
+    /// commit. Returns `None` if the file is only a temporary one.
     pub(super) fn finish(self, patches: &[Patched]) -> Result<Option<Stage>, Error> {
         let (spooled, stage, owner) = match self {
             DbFile::Staged(stage, owner) => (None, stage, owner),
             DbFile::Spooled(file, stage, owner) => (Some(file), stage, owner),
             DbFile::Unnamed(_) => return Ok(None),
         };
+
         let file = spooled.as_ref().unwrap_or(stage.handle());
         for (offset, bytes) in patches.iter().flat_map(Patched::writes) {
             use crate::base::os::FileExt as _;
             let written = file.write_all_at(bytes, offset);
             written.map_err(IoError::at("write the last changes", stage.path()))?;
         }
+
         if let Some(mut file) = spooled {
             let copied = file.rewind().and_then(|()| io::copy(&mut file, &mut stage.handle()));
             copied.map_err(IoError::at("write", stage.path()))?;

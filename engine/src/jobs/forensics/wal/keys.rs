@@ -6,8 +6,9 @@ use crate::{
     input::wal_changes::{EffectOnKeys, Request, WriteKind},
 };
 
-/// The first write of the branch that ran, such as `put /a and 2 more`. If that branch has no write, only the key that the
-/// other one would have written. Empty for a request without writes.
+/// Describes the first write of the branch that ran, such as `put /a and 2 more`. If that branch
+/// has no write, returns only the key that the other one would have written. The result is empty
+/// for a request without writes.
 pub(super) fn written_keys(request: &Request<'_>) -> String {
     let may_have_run =
         request.writes.iter().filter(|it| request.branch.is_none_or(|ran| it.branch == Some(ran)));
@@ -16,6 +17,7 @@ pub(super) fn written_keys(request: &Request<'_>) -> String {
     let Some(first) = writes.first() else {
         return request.writes.first().map(|write| visible(write.key)).unwrap_or_default();
     };
+
     let key = visible(first.key);
     let (operation, keys) = match first.kind {
         WriteKind::Put => ("put", key),
@@ -34,6 +36,7 @@ pub(super) fn written_keys(request: &Request<'_>) -> String {
     )
 }
 
+/// Appends to the `first` of `count` items how many others there are.
 fn with_more(first: String, count: usize) -> String {
     if count > 1 { format!("{first} and {} more", count - 1) } else { first }
 }

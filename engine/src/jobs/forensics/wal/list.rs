@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Line, Mark, MarkType, Record, TYPES, files::Files, keys::written_keys, member};
+use super::{Line, Mark, MarkType, Record, TYPES, files::SegmentFiles, keys::written_keys, member};
 use crate::{
     base::parallel,
     base::{finding::counted, progress::Silent, source::Access},
@@ -14,9 +14,13 @@ use crate::{
     jobs::{Input, Long, Sink, reading::sink::sink_error},
 };
 
-/// Limits of a batch that is rendered in parallel: number of records and their size in bytes. Its lines stay in memory
+/// The maximum number of items in a batch that is rendered in parallel. Its lines stay in memory
 /// until they are written.
-const BATCH: (usize, usize) = (1024, 4 << 20);
+const BATCH_ITEMS: usize = 1024;
+/// A batch also ends once its records have this many bytes.
+const BATCH_BYTES: usize = 4 << 20;
+/// The number of items that one parallel task renders.
+const ITEMS_PER_TASK: usize = BATCH_ITEMS / 16;
 
 /// Selects the records.
 #[derive(Clone, Debug, Default)]
@@ -50,21 +54,25 @@ pub struct Options {
 pub struct Head {
     /// If there is no db next to the WAL: a sentence about the kinds of entries in it.
     pub alone: Option<String>,
-    /// A sentence about the damage, and how servers react to it, or about a WAL that ends before its db.
+    /// A sentence about the damage, and how servers react to it, or about a WAL that ends before
+    /// its db.
     pub damage: Option<String>,
-    /// Whether the db beside the WAL cannot be its result. Outcomes that would rest on that db are then unknown.
+    /// Whether the db beside the WAL cannot be its result. Outcomes that would rest on that db are
+    /// then unknown.
     pub contradicts_db: bool,
-    /// Why the db beside the WAL could not be read. It then proves no outcome, and does not show whether the WAL is complete.
+    /// Why the db beside the WAL could not be read. It then proves no outcome, and does not show
+    /// whether the WAL is complete.
     pub unused_db: Option<String>,
 }
 
-/// Lists the records of a data dir, a member dir, a WAL dir or a segment file. Records after damage are listed too, and
-/// marked. The outcomes in a WAL without its beginning need the db of a data dir or member dir. Calls `begin` to create a
-/// sink, and `render`, from several threads at once, to convert each line for it.
+/// Lists the records of a data dir, a member dir, a WAL dir or a segment file. Records after damage
+/// are listed too, and marked. The outcomes in a WAL without its beginning need the db of a data
+/// dir or member dir. Calls `begin` to create a sink, and `render`, from several threads at once,
+/// to convert each line for it.
 ///
 /// # Errors
-/// If there are no segments, the file is not a WAL segment, a file cannot be read or changes during the read, a type is
-/// unknown, or the sink fails.
+/// If there are no segments, the file is not a WAL segment, a file cannot be read or changes during
+/// the read, a type is unknown, or the sink fails.
 pub fn wal<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -88,6 +96,8 @@ pub fn wal_with<T: Send, S: Sink<T>>(
     require_enough_memory(|| list_records(path, unpacking, options, render, begin))
 }
 
+/// Does the work of [`wal_with`]. A db that cannot be opened is no error: the records are then
+/// listed without the outcomes that it would prove.
 fn list_records<T: Send, S: Sink<T>>(
     path: &Path,
     unpacking: &Unpacking,
@@ -100,20 +110,22 @@ fn list_records<T: Send, S: Sink<T>>(
         let message = format!("unknown type {unknown}; valid record and entry types are: {known}");
         return Err(Cause::Option(message.into()).into());
     }
-    let files = Files::open(path, options.wal_dir.as_deref(), (unpacking, options.access))?;
+
+    let files = SegmentFiles::open(path, options.wal_dir.as_deref(), (unpacking, options.access))?;
     let segments = files.segments();
     let log = Log::read(&segments);
     if !log.is_some()
-        && let Some(error) = files.not_a_log()
+        && let Some(error) = files.wrong_file_error()
     {
         files.check()?;
         return Err(error);
     }
+
     let (mut opened, mut unused_db) = (None, None);
     if !files.is_file {
         match member::open(path, unpacking, options, &log) {
             Ok(member) => opened = Some(member),
-            Err(_) if files.is_alone => {}
+            Err(_) if files.lacks_db => {}
             Err(reason) => unused_db = Some(reason),
         }
     }
@@ -123,20 +135,22 @@ fn list_records<T: Send, S: Sink<T>>(
         Some(input) => WalChanges::read(input, &Silent)?,
         None => WalChanges::without_db(rejoined.as_ref().unwrap_or(&log), &segments, &Silent)?,
     };
+
     let lister =
-        Lister { options, segments: &segments, newest: log.effective(), changes: &changes };
-    let (mut items, mut sink) = (items(&log, &segments), begin());
+        Lister { options, segments: &segments, effective: log.effective(), changes: &changes };
+    let (mut items, mut sink) = (log_items(&log, &segments), begin());
     let listed = match options.tail {
         Some(count) => lister.list(&mut lister.tail(items.collect(), count), &render, &mut sink),
         None => lister.list(&mut items, &render, &mut sink),
     };
     listed.map_err(sink_error)?;
+
     let head = Head {
-        alone: files.is_alone.then(|| log.summary().to_string()),
+        alone: files.lacks_db.then(|| log.summary().to_string()),
         damage: match &log.end {
             LogEnd::Damaged(at, damage) => Some(format!("{at}: {damage}; {}", damage.servers())),
             _ if !log.is_some() => Some("the WAL contains no records".to_owned()),
-            _ => input.as_ref().and_then(|input| member::lost_end(input)),
+            _ => input.as_ref().and_then(|input| member::describe_lost_end(input)),
         },
         contradicts_db: changes.contradicts_db(),
         unused_db,
@@ -157,8 +171,9 @@ enum Item<'a> {
     Mark(Box<Mark>),
 }
 
-/// All records and marks of `log`, in order.
-fn items<'l, 'a>(
+/// Returns all records and marks of `log` in order: the records that a server reads, the mark at
+/// their end, and then the records and gaps behind the damage.
+fn log_items<'l, 'a>(
     log: &'l Log<'a>,
     segments: &'l [Segment<'a>],
 ) -> impl Iterator<Item = Item<'a>> + 'l {
@@ -170,24 +185,31 @@ fn items<'l, 'a>(
     let behind = log.behind.iter().flat_map(move |behind| {
         // The first gap is the end of the WAL, which has its own mark.
         let mut gaps = behind.gaps.iter().skip(1).peekable();
-        behind.stretches.iter().enumerate().flat_map(move |(at, stretch)| {
-            let before = std::iter::from_fn(|| gaps.next_if(|gap| gap.stretches_before <= at));
-            Vec::from_iter(before.map(gap_mark).map(mark)).into_iter().chain(records(stretch, true))
+        behind.stretches.iter().enumerate().flat_map(move |(position, stretch)| {
+            let gaps_before =
+                std::iter::from_fn(|| gaps.next_if(|gap| gap.stretches_before <= position));
+            Vec::from_iter(gaps_before.map(gap_mark).map(mark))
+                .into_iter()
+                .chain(records(stretch, true))
         })
     });
-    let front = log.stretches.iter().flat_map(move |stretch| records(stretch, false));
-    front.chain(end_mark(&log.end, log.behind.as_ref()).map(mark)).chain(behind)
+    let readable = log.stretches.iter().flat_map(move |stretch| records(stretch, false));
+    readable.chain(end_mark(&log.end, log.behind.as_ref()).map(mark)).chain(behind)
 }
 
+/// Turns the items of a WAL into lines, with what the whole WAL and the db show about each entry.
 struct Lister<'l, 'a> {
     options: &'l Options,
     segments: &'l [Segment<'a>],
-    /// The entries that are in effect, ascending by index. All other entries were overridden by later ones.
-    newest: Vec<LoggedEntry<'a>>,
+    /// The entries that are in effect, ascending by index. All other entries were overridden by
+    /// later ones.
+    effective: Vec<LoggedEntry<'a>>,
     changes: &'l WalChanges<'l>,
 }
 
 impl<'a> Lister<'_, 'a> {
+    /// Renders the selected items in parallel, one batch at a time, and pushes them to `sink` in
+    /// order.
     fn list<T: Send>(
         &self,
         items: &mut impl Iterator<Item = Item<'a>>,
@@ -195,20 +217,21 @@ impl<'a> Lister<'_, 'a> {
         sink: &mut impl Sink<T>,
     ) -> std::io::Result<()> {
         loop {
-            let batch = batch(items);
+            let batch = next_batch(items);
             if batch.is_empty() {
                 return Ok(());
             }
-            let lines: Vec<Vec<T>> = parallel::map_owned(batch.chunks(BATCH.0 / 16), |items| {
+            let lines: Vec<Vec<T>> = parallel::map_owned(batch.chunks(ITEMS_PER_TASK), |items| {
                 items.iter().filter_map(|item| self.line(item)).map(render).collect()
             });
             lines.into_iter().flatten().try_for_each(|line| sink.push(line))?;
         }
     }
 
-    /// The items from the last `count` selected records on.
+    /// Skips the items before the last `count` selected records.
     fn tail(&self, items: Vec<Item<'a>>, count: usize) -> impl Iterator<Item = Item<'a>> + use<'a> {
-        let is_selected = |at: &usize| matches!(self.line(&items[*at]), Some(Line::Record(_)));
+        let is_selected =
+            |index: &usize| matches!(self.line(&items[*index]), Some(Line::Record(_)));
         let selected = (0..items.len()).rev().filter(is_selected).take(count);
         let first = selected.min().unwrap_or(items.len());
         items.into_iter().skip(first)
@@ -216,31 +239,34 @@ impl<'a> Lister<'_, 'a> {
 
     /// Describes an item, or returns `None` if the options exclude it.
     fn line(&self, item: &Item<'_>) -> Option<Line> {
-        let (record, number, behind) = match item {
+        let (record, segment_number, behind) = match item {
             Item::Mark(mark) => return Some(Line::Mark(Mark::clone(mark))),
             Item::Record { record, segment, behind } => (record, *segment, *behind),
         };
-        let segment = self.segments.get(usize::try_from(number).ok()?)?;
+        let segment = self.segments.get(usize::try_from(segment_number).ok()?)?;
         // A stretch ends before the first record that cannot be decoded.
-        let mut shown =
+        let mut described =
             Record::of(record, segment.name, self.options, self.changes.processes()).ok()??;
-        shown.behind = behind;
-        let Some(index) = shown.entry() else { return Some(Line::Record(shown)) };
-        let found = self.newest.binary_search_by_key(&index, |logged| logged.entry.index);
-        let newest = found.ok().and_then(|at| self.newest.get(at));
-        shown.overridden =
-            newest.is_none_or(|it| (it.segment, it.offset) != (number, record.offset));
-        shown.written = (!shown.overridden).then(|| self.changes.write_time_bounds(index));
-        let request = self.changes.at(number, record.offset);
-        shown.outcome = Some(request.as_ref().map(|it| it.outcome).unwrap_or_default());
+        described.behind = behind;
+        let Some(index) = described.entry_index() else { return Some(Line::Record(described)) };
+
+        let position = self.effective.binary_search_by_key(&index, |logged| logged.entry.index);
+        let effective = position.ok().and_then(|position| self.effective.get(position));
+        described.overridden =
+            effective.is_none_or(|it| (it.segment, it.offset) != (segment_number, record.offset));
+        described.written = (!described.overridden).then(|| self.changes.write_time_bounds(index));
+
+        let request = self.changes.at(segment_number, record.offset);
+        described.outcome = Some(request.as_ref().map(|it| it.outcome).unwrap_or_default());
         if let Some(request) = request {
-            (shown.branch, shown.revision) = (request.branch, request.revision);
-            shown.keys = written_keys(&request);
+            (described.branch, described.revision) = (request.branch, request.revision);
+            described.keys = written_keys(&request);
         }
-        Some(Line::Record(shown))
+        Some(Line::Record(described))
     }
 }
 
+/// Creates the mark for unreadable bytes behind the damage, with the number of lost entries.
 fn gap_mark(gap: &Gap) -> Mark {
     let detail = match gap.lost {
         Some(0) => "no entry is lost here".to_owned(),
@@ -258,23 +284,23 @@ fn end_mark(end: &LogEnd, behind: Option<&Behind<'_>>) -> Option<Mark> {
     match end {
         LogEnd::Clean(_) => None,
         LogEnd::Torn(at) => {
-            let what = "this record is incomplete because of a crash; etcd truncates the segment here on its next start";
+            let message = "this record is incomplete because of a crash; etcd truncates the segment here on its next start";
             let detail = match behind {
-                Some(behind) => format!("{what}; {}", follow(behind)),
-                None => what.to_owned(),
+                Some(behind) => format!("{message}; {}", describe_behind(behind)),
+                None => message.to_owned(),
             };
             Some(Mark::new(MarkType::Torn, *at, detail))
         }
         LogEnd::Damaged(at, damage) => {
             let mut mark = Mark::new(MarkType::Damage, *at, damage.to_string());
-            mark.follows = behind.map(follow).unwrap_or_default();
+            mark.follows = behind.map(describe_behind).unwrap_or_default();
             Some(mark)
         }
     }
 }
 
 /// Describes the records after the end of the WAL, which no server reads.
-fn follow(behind: &Behind<'_>) -> String {
+fn describe_behind(behind: &Behind<'_>) -> String {
     let facts = behind.facts();
     let records = counted(facts.records, "whole record", "whole records");
     let entries = match facts.indexes {
@@ -286,9 +312,10 @@ fn follow(behind: &Behind<'_>) -> String {
     format!("{records}{entries} {verb} after it")
 }
 
-fn batch<'a>(items: &mut impl Iterator<Item = Item<'a>>) -> Vec<Item<'a>> {
+/// Takes items until the batch reaches one of its limits. An empty batch means that none is left.
+fn next_batch<'a>(items: &mut impl Iterator<Item = Item<'a>>) -> Vec<Item<'a>> {
     let (mut batch, mut bytes) = (Vec::new(), 0_usize);
-    while batch.len() < BATCH.0 && bytes < BATCH.1 {
+    while batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {
         let Some(item) = items.next() else { break };
         if let Item::Record { record, .. } = &item {
             bytes = bytes.saturating_add(record.data.unwrap_or_default().len());

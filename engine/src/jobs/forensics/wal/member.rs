@@ -1,4 +1,5 @@
-//! Opens the db beside a WAL. It proves the outcomes of requests, and shows whether the WAL has lost its end.
+//! Opens the db beside a WAL. It proves the outcomes of requests, and shows whether the WAL has
+//! lost its end.
 
 use std::path::Path;
 
@@ -13,7 +14,8 @@ use crate::{
     keyspace::snapshot::Depth,
 };
 
-/// Opens the member at `path`, whose WAL must be `log`. The listing does not need it, so a failure only gives a sentence.
+/// Opens the member at `path`, and checks that `log` is its WAL. The listing can do without the
+/// member, so the error is only a message.
 pub(super) fn open(
     path: &Path,
     unpacking: &Unpacking,
@@ -27,29 +29,32 @@ pub(super) fn open(
         ..member::Options::new(options.access)
     };
     let opened = member::open(path, &reading, &Silent).map_err(|error| error.to_string())?;
-    let own = opened.raft_files().map(|files| files.as_log());
-    if own.is_some_and(|own| own.segments == log.segments && own.metadata == log.metadata) {
+    let member_log = opened.raft_files().map(|files| files.as_log());
+    if member_log.is_some_and(|member_log| {
+        member_log.segments == log.segments && member_log.metadata == log.metadata
+    }) {
         Ok(opened)
     } else {
         Err("the listed WAL segments do not belong to this db".to_owned())
     }
 }
 
-/// A sentence if the other files of the member show that the WAL once had more entries.
-pub(super) fn lost_end(opened: &Opened) -> Option<String> {
+/// Returns a message if the other files of the member show that the WAL once had more entries.
+pub(super) fn describe_lost_end(opened: &Opened) -> Option<String> {
     let log = opened.raft_files()?.as_log();
     if let Some(report) = opened.wal_replay() {
         let damage = &report.broken.as_ref()?.damage;
         return matches!(damage, Damage::LostEnd { .. }).then(|| damage.to_string());
     }
+
     let committed = match opened.wal_replay_failure().map(|why| why.boot()) {
         Some(Some(BootError::LogBehind { committed, .. })) => *committed,
         Some(_) => return None,
         // The db is damaged, so the WAL was not compared with it.
         None => MetaRecords::read(&Store::new(opened.database().ok()?)).ok()?.0.consistent_index?,
     };
-    let marks = log.snapshots.iter().map(|mark| mark.index());
-    let last = marks.chain(log.last_index()).max().unwrap_or_default();
+    let snapshot_indexes = log.snapshots.iter().map(|mark| mark.index());
+    let last = snapshot_indexes.chain(log.last_index()).max().unwrap_or_default();
     (committed > last).then(|| {
         format!(
             "the WAL ends at entry {last}, but entries up to {committed} were committed. The WAL is truncated or belongs \

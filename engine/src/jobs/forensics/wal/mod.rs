@@ -1,7 +1,8 @@
 //! Lists the records of a member's WAL.
 //!
-//! Start reading at [`wal()`]. `files` finds and opens the segments, `record` decodes records, and `request` describes
-//! the requests in entries. `member` opens the db, from which `wal_changes` takes their outcomes.
+//! Start reading at [`wal()`]. `files` finds and opens the segments, `record` decodes records, and
+//! `request` describes the requests in entries. `member` opens the db, from which `wal_changes`
+//! takes their outcomes.
 
 mod files;
 mod keys;

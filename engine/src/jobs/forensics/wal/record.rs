@@ -80,17 +80,18 @@ pub struct Record {
     /// Raft term.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub term: Option<u64>,
-    /// For an entry, what came of its request.
+    /// For an entry, the outcome of its request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
     /// For a transaction, the branch that ran, if the files prove it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branch: Option<Branch>,
-    /// The revision that the entry created, or creates if it is committed. `None` if it created none, or the files do not
-    /// prove the number.
+    /// The revision that the entry created, or creates if it is committed. `None` if it created
+    /// none, or the files do not prove the number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// The keys that the entry writes or tried to write, in a few words that are safe to print. Empty if there are none.
+    /// The keys that the entry writes or tried to write, in a few words that are safe to print.
+    /// Empty if there are none.
     #[serde(skip)]
     pub keys: String,
     /// Whether a later entry has overridden this one, by having the same or a lower index.
@@ -105,11 +106,12 @@ pub struct Record {
     /// The member that proposed the entry; `None` if the WAL does not show it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proposer: Option<MemberId>,
-    /// When the proposing server started. If its first requests are no longer in the WAL, it started at this time or
-    /// earlier.
+    /// When the proposing server started. If its first requests are no longer in the WAL, it
+    /// started at this time or earlier.
     #[serde(rename = "proposerStart", skip_serializing_if = "Option::is_none")]
     pub proposer_start: Option<Time>,
-    /// When an entry was written; `None` for other records, and for entries that are overridden or behind damage.
+    /// When an entry was written; `None` for other records, and for entries that are overridden or
+    /// behind damage.
     #[serde(flatten)]
     pub written: Option<Bounds>,
     /// The record's fields, with etcd's names.
@@ -129,8 +131,8 @@ pub struct Mark {
     pub segment: String,
     /// The type of place.
     pub r#type: MarkType,
-    /// Describes the records after the damage, which `detail` does not mention. Empty if there are none, and for other
-    /// types of places.
+    /// Describes the records after the damage, which `detail` does not mention. Empty if there are
+    /// none, and for other types of places.
     #[serde(skip)]
     pub follows: String,
 }
@@ -180,7 +182,8 @@ impl Record {
         let mut fields = Map::new();
         let mut set = |name: &str, value: Value| fields.insert(name.to_owned(), value);
         let (mut index, mut term, mut kind, mut process) = (None, None, None, None);
-        let mut touches = options.key_prefix.is_none();
+        let mut matches_prefix = options.key_prefix.is_none();
+
         let r#type = match payload {
             Payload::Crc => {
                 set("crc", format!("{:08x}", record.crc).into());
@@ -212,7 +215,7 @@ impl Record {
                 let data = entry.data.as_deref().unwrap_or_default();
                 let decoded = Decoded::new(entry.r#type.unwrap_or_default(), data);
                 if let Some(prefix) = &options.key_prefix {
-                    touches = request::touches(&decoded, prefix);
+                    matches_prefix = request::touches_prefix(&decoded, prefix);
                 }
                 process = Signed::of(&decoded).id.and_then(|id| processes.of(id));
                 let described = request::describe(&decoded, options);
@@ -222,6 +225,7 @@ impl Record {
                 "entry"
             }
         };
+
         let record = Self {
             segment: name.to_string(),
             offset: record.offset,
@@ -240,21 +244,23 @@ impl Record {
             written: None,
             request: fields,
         };
-        Ok((touches && record.is_asked_for(options)).then_some(record))
+        Ok((matches_prefix && record.is_selected(options)).then_some(record))
     }
 
     /// Returns the raft index if the record is an entry.
-    pub(super) fn entry(&self) -> Option<u64> {
+    pub(super) fn entry_index(&self) -> Option<u64> {
         self.index.filter(|_| self.r#type == "entry")
     }
 
-    fn is_asked_for(&self, options: &Options) -> bool {
+    /// Whether the record has a requested index and type. If any index is requested, a record
+    /// without one is excluded.
+    fn is_selected(&self, options: &Options) -> bool {
         let (from, to) = (options.from, options.to);
-        let within = match self.index {
+        let is_in_range = match self.index {
             Some(index) => from.is_none_or(|from| index >= from) && to.is_none_or(|to| index <= to),
             None => from.is_none() && to.is_none(),
         };
-        let named = |name: &String| name == self.r#type || Some(name.as_str()) == self.kind;
-        within && (options.types.is_empty() || options.types.iter().any(named))
+        let has_type = |name: &String| name == self.r#type || Some(name.as_str()) == self.kind;
+        is_in_range && (options.types.is_empty() || options.types.iter().any(has_type))
     }
 }

@@ -22,12 +22,12 @@ use crate::jobs::{
 
 /// Replaces passwords.
 const MASK: &str = "***";
-/// Maximum number of nested transactions to show, including the outermost. Each takes three levels of JSON, and many
-/// JSON parsers accept at most 128 levels.
-const SHOWN_LEVELS: usize = 32;
+/// Maximum number of nested transactions to show, including the outermost. Each takes three levels
+/// of JSON, and many JSON parsers accept at most 128 levels.
+const MAX_TXN_DEPTH: usize = 32;
 
 /// A request: its type, and its fields with etcd's names.
-pub(super) struct Described {
+pub(super) struct RequestJson {
     /// etcd's name of the request, with dashes.
     pub(super) kind: &'static str,
     /// The fields.
@@ -35,20 +35,25 @@ pub(super) struct Described {
 }
 
 /// Describes a decoded entry. The options select the values and passwords that it shows.
-pub(super) fn describe(decoded: &Decoded, options: &Options) -> Described {
+pub(super) fn describe(decoded: &Decoded, options: &Options) -> RequestJson {
     let shown = ShownValues::new(options.no_values, options.no_secrets);
     match decoded {
-        Decoded::Empty => Described { kind: "empty", fields: Map::new() },
-        Decoded::Request(request) => internal(request, options.passwords, shown),
-        Decoded::V2(request) => v2(request, shown),
-        Decoded::ConfChange(change) => conf_change(change),
-        Decoded::Unknown => Described { kind: "unknown", fields: Map::new() },
+        Decoded::Empty => RequestJson { kind: "empty", fields: Map::new() },
+        Decoded::Request(request) => describe_internal(request, options.passwords, shown),
+        Decoded::V2(request) => describe_v2(request, shown),
+        Decoded::ConfChange(change) => describe_conf_change(change),
+        Decoded::Unknown => RequestJson { kind: "unknown", fields: Map::new() },
     }
 }
 
-fn internal(request: &InternalRaftRequest, passwords: bool, shown: ShownValues) -> Described {
+/// Describes a request of the v3 API, with the user and the request id from its header.
+fn describe_internal(
+    request: &InternalRaftRequest,
+    show_passwords: bool,
+    shown: ShownValues,
+) -> RequestJson {
     let mut fields = Map::new();
-    let kind = body(request, passwords, shown, &mut fields);
+    let kind = add_request_fields(request, show_passwords, shown, &mut fields);
     if let Some(header) = &request.header {
         if !header.username.is_empty() {
             fields.insert("username".into(), text(&header.username));
@@ -56,30 +61,32 @@ fn internal(request: &InternalRaftRequest, passwords: bool, shown: ShownValues) 
         }
         fields.insert("requestId".into(), format!("{:x}", header.id).into());
     }
-    Described { kind, fields }
+    RequestJson { kind, fields }
 }
 
 /// Adds the fields of the request that is set, and returns its type.
-fn body(
+fn add_request_fields(
     request: &InternalRaftRequest,
-    passwords: bool,
+    show_passwords: bool,
     shown: ShownValues,
     fields: &mut Map<String, Value>,
 ) -> &'static str {
     let mut set = |name: &str, value: Value| fields.insert(name.into(), value);
     let secret = |secret: &[u8]| -> Value {
-        if passwords || secret.is_empty() { text(secret) } else { MASK.into() }
+        if show_passwords || secret.is_empty() { text(secret) } else { MASK.into() }
     };
+
     let key_request = [
-        request.range.as_ref().map(|range| ("range", read(range))),
-        request.put.as_ref().map(|put| ("put", self::put(put, shown))),
-        request.delete_range.as_ref().map(|delete| ("delete-range", self::delete(delete))),
-        request.txn.as_ref().map(|txn| ("txn", self::txn(txn, shown))),
+        request.range.as_ref().map(|range| ("range", describe_range(range))),
+        request.put.as_ref().map(|put| ("put", describe_put(put, shown))),
+        request.delete_range.as_ref().map(|delete| ("delete-range", describe_delete(delete))),
+        request.txn.as_ref().map(|txn| ("txn", describe_txn(txn, shown))),
     ];
     if let Some((kind, described)) = key_request.into_iter().flatten().next() {
         fields.extend(described);
         return kind;
     }
+
     if let Some(compaction) = &request.compaction {
         set("revision", compaction.revision.into());
         set("physical", compaction.physical.into());
@@ -95,10 +102,11 @@ fn body(
         return "lease-revoke";
     }
     if let Some(checkpoint) = &request.lease_checkpoint {
-        let each = checkpoint.checkpoints.iter();
-        let each = each
-            .map(|one| json!({"id": format!("{:x}", one.id), "remainingTTL": one.remaining_ttl}));
-        set("checkpoints", each.collect());
+        let checkpoints = checkpoint.checkpoints.iter();
+        let checkpoints = checkpoints.map(
+            |lease| json!({"id": format!("{:x}", lease.id), "remainingTTL": lease.remaining_ttl}),
+        );
+        set("checkpoints", checkpoints.collect());
         return "lease-checkpoint";
     }
     if let Some(alarm) = &request.alarm {
@@ -119,6 +127,7 @@ fn body(
         set("alarm", name);
         return "alarm";
     }
+
     if let Some(authenticate) = &request.authenticate {
         set("name", text(&authenticate.name));
         set("password", secret(&authenticate.password));
@@ -178,24 +187,25 @@ fn body(
                 Err(_) => Value::from(permission.perm_type),
             };
             set("permission", kind);
-            fields.extend(range(&permission.key, &permission.range_end));
+            fields.extend(key_fields(&permission.key, &permission.range_end));
         }
         return "auth-role-grant-permission";
     }
     if let Some(revoke) = &request.auth_role_revoke_permission {
         set("role", text(&revoke.role));
-        fields.extend(range(&revoke.key, &revoke.range_end));
+        fields.extend(key_fields(&revoke.key, &revoke.range_end));
         return "auth-role-revoke-permission";
     }
+
     if let Some(version) = &request.cluster_version_set {
         set("version", version.ver.clone().into());
         return "cluster-version-set";
     }
     if let Some(attributes) = &request.cluster_member_attr_set {
         set("memberId", format!("{:x}", attributes.member_id).into());
-        let own = attributes.member_attributes.clone().unwrap_or_default();
-        set("name", own.name.into());
-        set("clientURLs", own.client_urls.into());
+        let member = attributes.member_attributes.clone().unwrap_or_default();
+        set("name", member.name.into());
+        set("clientURLs", member.client_urls.into());
         return "cluster-member-attr-set";
     }
     if let Some(downgrade) = &request.downgrade_info_set {
@@ -206,35 +216,38 @@ fn body(
     if request.downgrade_version_test.is_some() {
         return "downgrade-version-test";
     }
-    let bare = [
+
+    let without_fields = [
         (request.auth_enable.is_some(), "auth-enable"),
         (request.auth_disable.is_some(), "auth-disable"),
         (request.auth_status.is_some(), "auth-status"),
         (request.auth_user_list.is_some(), "auth-user-list"),
         (request.auth_role_list.is_some(), "auth-role-list"),
     ];
-    bare.iter().find(|(is, _)| *is).map_or("unknown", |(_, kind)| kind)
+    without_fields.iter().find(|(is_set, _)| *is_set).map_or("unknown", |(_, kind)| kind)
 }
 
-fn op(request: &Request, shown: ShownValues) -> (&'static str, Map<String, Value>) {
+/// Returns the type and the fields of one operation of a transaction. The caller adds the fields
+/// of a nested transaction.
+fn describe_op(request: &Request, shown: ShownValues) -> (&'static str, Map<String, Value>) {
     match request {
-        Request::Range(range) => ("range", read(range)),
-        Request::Put(put) => ("put", self::put(put, shown)),
-        Request::DeleteRange(delete) => ("delete-range", self::delete(delete)),
+        Request::Range(range) => ("range", describe_range(range)),
+        Request::Put(put) => ("put", describe_put(put, shown)),
+        Request::DeleteRange(delete) => ("delete-range", describe_delete(delete)),
         Request::Txn(_) => ("txn", Map::new()),
     }
 }
 
-fn read(read: &RangeRequest) -> Map<String, Value> {
-    let mut fields = range(&read.key, &read.range_end);
-    if read.revision != 0 {
-        fields.insert("revision".into(), read.revision.into());
+fn describe_range(request: &RangeRequest) -> Map<String, Value> {
+    let mut fields = key_fields(&request.key, &request.range_end);
+    if request.revision != 0 {
+        fields.insert("revision".into(), request.revision.into());
     }
     fields
 }
 
 /// Describes a value in the field `name`, or only its length if it is not shown.
-fn stored_value(name: &str, key: &[u8], value: &[u8], shown: ShownValues) -> Vec<(String, Value)> {
+fn value_fields(name: &str, key: &[u8], value: &[u8], shown: ShownValues) -> Vec<(String, Value)> {
     let length = || (format!("{name}Bytes"), value.len().into());
     match shown {
         ShownValues::Lengths => vec![length()],
@@ -245,9 +258,9 @@ fn stored_value(name: &str, key: &[u8], value: &[u8], shown: ShownValues) -> Vec
     }
 }
 
-fn put(put: &PutRequest, shown: ShownValues) -> Map<String, Value> {
-    let mut fields = range(&put.key, &[]);
-    fields.extend(stored_value("value", &put.key, &put.value, shown));
+fn describe_put(put: &PutRequest, shown: ShownValues) -> Map<String, Value> {
+    let mut fields = key_fields(&put.key, &[]);
+    fields.extend(value_fields("value", &put.key, &put.value, shown));
     if put.lease != 0 {
         fields.insert("lease".into(), format!("{:x}", put.lease).into());
     }
@@ -263,35 +276,37 @@ fn put(put: &PutRequest, shown: ShownValues) -> Map<String, Value> {
     fields
 }
 
-fn delete(delete: &DeleteRangeRequest) -> Map<String, Value> {
-    let mut fields = range(&delete.key, &delete.range_end);
+fn describe_delete(delete: &DeleteRangeRequest) -> Map<String, Value> {
+    let mut fields = key_fields(&delete.key, &delete.range_end);
     if delete.prev_kv {
         fields.insert("prevKv".into(), true.into());
     }
     fields
 }
 
-/// Describes a transaction with its nested ones, up to [`SHOWN_LEVELS`]. Works from the innermost outwards without
-/// recursion, so that deep nesting cannot exhaust the stack.
-fn txn(txn: &TxnRequest, shown: ShownValues) -> Map<String, Value> {
+/// Describes a transaction with its nested ones, up to [`MAX_TXN_DEPTH`]. Works from the innermost
+/// outwards without recursion, so that deep nesting cannot exhaust the stack.
+fn describe_txn(txn: &TxnRequest, shown: ShownValues) -> Map<String, Value> {
     let mut levels = vec![0; txn.count()];
     for (level, id, _) in txn.iter() {
-        if let Some(known) = levels.get_mut(id.index()) {
-            *known = level;
+        if let Some(slot) = levels.get_mut(id.index()) {
+            *slot = level;
         }
     }
+
     let mut described: Vec<Map<String, Value>> = vec![Map::new(); txn.count()];
-    for (id, own) in txn.innermost_first() {
+    for (id, current) in txn.innermost_first() {
         let level = levels.get(id.index()).copied().unwrap_or_default();
-        if !(1..=SHOWN_LEVELS).contains(&level) {
+        if !(1..=MAX_TXN_DEPTH).contains(&level) {
             continue;
         }
-        let mut branch = |ops: &[RequestOp]| -> Value {
-            let mut each = |each: &RequestOp| {
-                let request = each.request.as_ref()?;
-                let (kind, mut fields) = op(request, shown);
+
+        let mut describe_branch = |ops: &[RequestOp]| -> Value {
+            let mut op_entry = |op: &RequestOp| {
+                let request = op.request.as_ref()?;
+                let (kind, mut fields) = describe_op(request, shown);
                 if let Request::Txn(nested) = request {
-                    if level == SHOWN_LEVELS {
+                    if level == MAX_TXN_DEPTH {
                         fields.insert("notShown".into(), "nested too deeply".into());
                     } else if let Some(inner) = described.get_mut(nested.index()) {
                         fields = std::mem::take(inner);
@@ -299,20 +314,22 @@ fn txn(txn: &TxnRequest, shown: ShownValues) -> Map<String, Value> {
                 }
                 Some((kind.into(), fields.into()))
             };
-            ops.iter().map(|op| Value::Object(each(op).into_iter().collect())).collect()
+            ops.iter().map(|op| Value::Object(op_entry(op).into_iter().collect())).collect()
         };
-        let (success, failure) = (branch(&own.success), branch(&own.failure));
-        let compare = own.compare.iter().map(|one| compare(one, shown)).collect();
+        let (success, failure) =
+            (describe_branch(&current.success), describe_branch(&current.failure));
+        let compare = current.compare.iter().map(|it| describe_compare(it, shown)).collect();
         let fields = [("compare", compare), ("success", success), ("failure", failure)];
-        if let Some(place) = described.get_mut(id.index()) {
-            *place = fields.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
+        if let Some(slot) = described.get_mut(id.index()) {
+            *slot = fields.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
         }
     }
     described.into_iter().next().unwrap_or_default()
 }
 
-fn compare(compare: &Compare, shown: ShownValues) -> Value {
-    let mut fields = range(&compare.key, &compare.range_end);
+/// Describes one comparison of a transaction. An unknown target or result is shown as its number.
+fn describe_compare(compare: &Compare, shown: ShownValues) -> Value {
+    let mut fields = key_fields(&compare.key, &compare.range_end);
     let target = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Version) => "version".into(),
         Ok(CompareTarget::Create) => "create".into(),
@@ -332,7 +349,7 @@ fn compare(compare: &Compare, shown: ShownValues) -> Value {
     fields.insert("result".into(), result);
     match &compare.target_union {
         Some(TargetUnion::Value(value)) => {
-            fields.extend(stored_value("wanted", &compare.key, value, shown));
+            fields.extend(value_fields("wanted", &compare.key, value, shown));
         }
         Some(
             TargetUnion::Version(number)
@@ -352,7 +369,8 @@ fn text(bytes: &[u8]) -> Value {
     String::from_utf8_lossy(bytes).into()
 }
 
-fn range(key: &[u8], range_end: &[u8]) -> Map<String, Value> {
+/// Describes a key or a range of keys in base64. The key is also shown as text if it is UTF-8.
+fn key_fields(key: &[u8], range_end: &[u8]) -> Map<String, Value> {
     let mut fields = Map::new();
     if let Ok(text) = std::str::from_utf8(key) {
         fields.insert("key".into(), text.into());
@@ -364,20 +382,21 @@ fn range(key: &[u8], range_end: &[u8]) -> Map<String, Value> {
     fields
 }
 
-fn v2(request: &V2Request, shown: ShownValues) -> Described {
+/// Describes a request of the v2 API.
+fn describe_v2(request: &V2Request, shown: ShownValues) -> RequestJson {
     let mut fields = Map::new();
     fields.insert("method".into(), text(&request.method));
     fields.insert("path".into(), text(&request.path));
     // The members' own settings are stored as v2 keys too, so other values are always shown.
     if shown != ShownValues::All && is_secret(&request.path, &request.val) {
-        fields.extend(stored_value("val", &request.path, &request.val, shown));
+        fields.extend(value_fields("val", &request.path, &request.val, shown));
     } else {
         fields.insert("val".into(), text(&request.val));
     }
-    Described { kind: "v2", fields }
+    RequestJson { kind: "v2", fields }
 }
 
-fn conf_change(change: &ConfChange) -> Described {
+fn describe_conf_change(change: &ConfChange) -> RequestJson {
     let mut fields = Map::new();
     let kind = match ConfChangeType::try_from(change.r#type.unwrap_or_default()) {
         Ok(ConfChangeType::AddNode) => "AddNode".into(),
@@ -389,30 +408,31 @@ fn conf_change(change: &ConfChange) -> Described {
     fields.insert("change".into(), kind);
     fields.insert("memberId".into(), format!("{:x}", change.node_id()).into());
     let context = change.context.as_deref().unwrap_or_default();
-    // The context is JSON whose ids may exceed 2^53. Keep it as text, because many parsers would round them.
+    // The context is JSON whose ids may exceed 2^53. Keep it as text, because many parsers would
+    // round them.
     if !context.is_empty() {
         fields.insert("context".into(), String::from_utf8_lossy(context).into());
     }
-    Described { kind: "conf-change", fields }
+    RequestJson { kind: "conf-change", fields }
 }
 
 /// Returns whether an entry touches a key with `prefix`, either directly or with a range.
-pub(super) fn touches(decoded: &Decoded, prefix: &[u8]) -> bool {
+pub(super) fn touches_prefix(decoded: &Decoded, prefix: &[u8]) -> bool {
     let Decoded::Request(request) = decoded else { return false };
-    let meets = |key: &[u8], range_end: &[u8]| meets(key, range_end, prefix);
+    let overlaps = |key: &[u8], range_end: &[u8]| overlaps_prefix(key, range_end, prefix);
     if let Some(range) = &request.range {
-        meets(&range.key, &range.range_end)
+        overlaps(&range.key, &range.range_end)
     } else if let Some(put) = &request.put {
-        meets(&put.key, &[])
+        overlaps(&put.key, &[])
     } else if let Some(delete) = &request.delete_range {
-        meets(&delete.key, &delete.range_end)
+        overlaps(&delete.key, &delete.range_end)
     } else if let Some(txn) = &request.txn {
-        txn.iter().any(|(_, _, own)| {
-            own.compare.iter().any(|each| meets(&each.key, &each.range_end))
-                || own.ops().any(|op| match &op.request {
-                    Some(Request::Range(range)) => meets(&range.key, &range.range_end),
-                    Some(Request::Put(put)) => meets(&put.key, &[]),
-                    Some(Request::DeleteRange(delete)) => meets(&delete.key, &delete.range_end),
+        txn.iter().any(|(_, _, current)| {
+            current.compare.iter().any(|compare| overlaps(&compare.key, &compare.range_end))
+                || current.ops().any(|op| match &op.request {
+                    Some(Request::Range(range)) => overlaps(&range.key, &range.range_end),
+                    Some(Request::Put(put)) => overlaps(&put.key, &[]),
+                    Some(Request::DeleteRange(delete)) => overlaps(&delete.key, &delete.range_end),
                     Some(Request::Txn(_)) | None => false,
                 })
         })
@@ -422,12 +442,12 @@ pub(super) fn touches(decoded: &Decoded, prefix: &[u8]) -> bool {
 }
 
 /// Returns whether a key or range includes a key with `prefix`.
-fn meets(key: &[u8], range_end: &[u8], prefix: &[u8]) -> bool {
-    let begins_before_the_end = key < prefix || key.starts_with(prefix);
+fn overlaps_prefix(key: &[u8], range_end: &[u8], prefix: &[u8]) -> bool {
+    let starts_early_enough = key < prefix || key.starts_with(prefix);
     match range_end {
         [] => key.starts_with(prefix),
-        [0] => begins_before_the_end,
-        end => begins_before_the_end && end > prefix,
+        [0] => starts_early_enough,
+        end => starts_early_enough && end > prefix,
     }
 }
 
@@ -437,10 +457,10 @@ mod tests {
 
     #[test]
     fn a_range_meets_a_prefix_when_they_share_a_key() {
-        assert!(meets(b"/a/1", b"", b"/a/") && !meets(b"/b", b"", b"/a/"));
-        assert!(meets(b"/", b"0", b"/a/") && meets(b"/a/5", b"/a/6", b"/a/"));
-        assert!(!meets(b"/a/", b"/a0", b"/b/") && !meets(b"/c", b"/d", b"/b/"));
-        assert!(meets(b"/a", b"\0", b"/b/") && !meets(b"/c", b"\0", b"/b/"));
-        assert!(!meets(b"/a", b"/b/", b"/b/"));
+        assert!(overlaps_prefix(b"/a/1", b"", b"/a/") && !overlaps_prefix(b"/b", b"", b"/a/"));
+        assert!(overlaps_prefix(b"/", b"0", b"/a/") && overlaps_prefix(b"/a/5", b"/a/6", b"/a/"));
+        assert!(!overlaps_prefix(b"/a/", b"/a0", b"/b/") && !overlaps_prefix(b"/c", b"/d", b"/b/"));
+        assert!(overlaps_prefix(b"/a", b"\0", b"/b/") && !overlaps_prefix(b"/c", b"\0", b"/b/"));
+        assert!(!overlaps_prefix(b"/a", b"/b/", b"/b/"));
     }
 }

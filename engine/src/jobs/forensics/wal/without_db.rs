@@ -10,7 +10,8 @@ use crate::{
     jobs::Input,
 };
 
-/// Whether a damaged db can be the cause of `error`. Without its meta pages, a db looks like any other file.
+/// Whether a damaged db can be the cause of `error`. Without its meta pages, a db looks like any
+/// other file.
 pub(in crate::jobs) fn may_blame_db(error: &Error) -> bool {
     let is_no_db = matches!(
         error.cause(),
@@ -20,8 +21,8 @@ pub(in crate::jobs) fn may_blame_db(error: &Error) -> bool {
     is_no_db || (error.kind() == ErrorKind::Damage && !error.is_due_to_changed_files())
 }
 
-/// If a job has failed with `error` because of the db of `input`, and there is a WAL: what is wrong with the db. The finding
-/// ends with the `consequence` for the answer.
+/// Reports what is wrong with the db of `input`, if it has caused the `error` of a job and the WAL
+/// has entries. The message ends with the `consequence` for the answer.
 pub(in crate::jobs) fn unusable_db(
     input: &Input,
     error: &Error,
@@ -31,6 +32,7 @@ pub(in crate::jobs) fn unusable_db(
     if !may_blame_db(error) || !has_entries {
         return None;
     }
+
     let (code, state) = match input.db_state()? {
         DbState::Missing => (Code::DbMissing, "is missing"),
         DbState::Blank => (Code::DbBlank, "is empty"),
@@ -44,7 +46,7 @@ pub(in crate::jobs) fn unusable_db(
     Some(Finding::damage(code, Place::File, format!("the db {state}, so {consequence}")))
 }
 
-/// An input without keys, which takes the place of the db of `input`.
+/// Creates an input without keys, which takes the place of the db of `input`.
 pub(in crate::jobs) fn empty_input(input: &Input) -> Result<Input, Error> {
     let bytes = empty_db().map_err(member::Error::from)?;
     Ok(Input::from_source(&input.located().path, Source::from_bytes(bytes)))
