@@ -1,6 +1,6 @@
 //! Finds the key or prefix that a user may have meant, in one pass over all keys.
 
-use std::io;
+use std::{io, ops::Range};
 
 use etcdsnap_engine::{
     internal::kube::view::Resources,
@@ -8,25 +8,36 @@ use etcdsnap_engine::{
     kube::ObjectKey,
 };
 
-/// Where an API server stores its objects by default.
+/// The prefix under which an API server stores its objects by default.
 pub(super) const REGISTRY: &str = "/registry";
 
-/// Why the typed text differs from what exists.
+/// The lengths of the typed names in which a typing error is looked for.
+const TYPO_CHECK_LENGTHS: Range<usize> = 3..64;
+/// The length of the shortest text that is searched for inside keys.
+const MIN_SUBSTRING_LEN: usize = 3;
+
+/// The way in which the typed text differs from an existing key or prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// It does not differ, so something else has emptied the answer.
+    /// The text does not differ, so the answer is empty for another reason.
     Exists,
+    /// The text was typed as a key, but is a prefix.
     IsPrefix,
+    /// The text uses the syntax of a glob or a regular expression.
     Wildcard,
+    /// The text has missing or extra slashes.
     Slash,
+    /// The text names a resource or an object as kubectl does.
     KubernetesName,
+    /// The text has a typing error, or the wrong case.
     Spelling,
-    /// It is only the end or the middle of a key.
+    /// The text is only the end or the middle of a key.
     Part,
-    /// Nothing is similar, and only its beginning exists.
+    /// No key is similar, and only the beginning of the text exists.
     Parent,
 }
 
+/// A test for the keys that fit one guess.
 enum Pattern {
     Key(String),
     Prefix(String),
@@ -36,12 +47,14 @@ enum Pattern {
         plural: String,
         names: Vec<String>,
     },
+    /// The keys whose leading path components are each similar to those of the text.
     Misspelt(String),
+    /// The keys that contain the text.
     Part(String),
 }
 
 impl Pattern {
-    /// Returns the length of the beginning of `key` that the pattern stands for.
+    /// Returns the length of the prefix of `key` to suggest, or `None` if the key does not match.
     fn matched_len(&self, key: &[u8]) -> Option<usize> {
         match self {
             Self::Key(text) => (key == text.as_bytes()).then_some(key.len()),
@@ -51,11 +64,11 @@ impl Pattern {
                 if object.group != group || object.resource != plural {
                     return None;
                 }
-                let before_name = key.len() - object.name.len();
+                let name_start = key.len() - object.name.len();
                 match names.as_slice() {
-                    [] if object.namespace.is_empty() => Some(before_name),
-                    [] => before_name.checked_sub(object.namespace.len() + 1),
-                    [namespace] if namespace == object.namespace => Some(before_name),
+                    [] if object.namespace.is_empty() => Some(name_start),
+                    [] => name_start.checked_sub(object.namespace.len() + 1),
+                    [namespace] if namespace == object.namespace => Some(name_start),
                     [name] if name == object.name => Some(key.len()),
                     [namespace, name] if namespace == object.namespace && name == object.name => {
                         Some(key.len())
@@ -81,9 +94,10 @@ impl Pattern {
     }
 }
 
-/// Whether two names differ at most by their case or by one typing error.
+/// Returns whether two names differ at most by their case or by one typing error.
 pub(super) fn is_similar(typed: &str, name: &str) -> bool {
-    let is_comparable = (3..64).contains(&typed.len()) && typed.len().abs_diff(name.len()) <= 1;
+    let is_comparable =
+        TYPO_CHECK_LENGTHS.contains(&typed.len()) && typed.len().abs_diff(name.len()) <= 1;
     typed.eq_ignore_ascii_case(name) || (is_comparable && strsim::osa_distance(typed, name) == 1)
 }
 
@@ -95,16 +109,18 @@ pub(super) struct Existing {
     pub(super) count: u64,
 }
 
+/// One interpretation of the typed text, and what the scan has found for it so far.
 struct Guess {
     reason: Reason,
     pattern: Pattern,
     found: Option<Existing>,
 }
 
-/// The ways to read the typed text, the most likely first.
+/// The interpretations of the typed text, with the most likely one first.
 pub(super) struct Guesses(Vec<Guess>);
 
 impl Guesses {
+    /// Lists the interpretations of `typed`, which the user gave as a key or as a prefix.
     pub(super) fn new(typed: &str, is_prefix: bool) -> Self {
         let mut guesses = Vec::new();
         let mut add = |reason, pattern| guesses.push(Guess { reason, pattern, found: None });
@@ -114,37 +130,43 @@ impl Guesses {
             add(Reason::Exists, Pattern::Key(typed.to_owned()));
             add(Reason::IsPrefix, Pattern::Prefix(typed.to_owned()));
         }
+
+        // The stem is the literal text before the first wildcard.
         let unanchored = typed.trim_start_matches('^').trim_end_matches('$').replace(".*", "*");
         let stem = unanchored.split(['*', '?', '[']).next().unwrap_or_default();
         if stem != typed && (!stem.is_empty() || unanchored == "*") {
             add(Reason::Wildcard, Pattern::Prefix(stem.to_owned()));
         }
+
         let parts = Vec::from_iter(stem.split('/').filter(|part| !part.is_empty()));
-        let bare = parts.join("/");
-        if !bare.is_empty() {
+        let normalized = parts.join("/");
+        if !normalized.is_empty() {
             let slash = if stem.ends_with('/') { "/" } else { "" };
-            for text in [format!("/{bare}"), bare.clone()] {
+            for text in [format!("/{normalized}"), normalized.clone()] {
                 let prefix = Pattern::Prefix(format!("{text}{slash}"));
                 let key = Pattern::Key(text);
                 for pattern in if is_prefix { [prefix, key] } else { [key, prefix] } {
                     add(Reason::Slash, pattern);
                 }
             }
-            if let Some(pattern) = objects(&parts) {
+            if let Some(pattern) = objects_pattern(&parts) {
                 add(Reason::KubernetesName, pattern);
             }
             add(Reason::Spelling, Pattern::Misspelt(stem.trim_end_matches('/').to_owned()));
         }
+
         let part = unanchored.trim_matches('*');
-        if part.len() > 2 {
+        if part.len() >= MIN_SUBSTRING_LEN {
             add(Reason::Part, Pattern::Part(part.to_owned()));
         }
-        // The name in TYPE/NAME may be wrong too.
-        if let Some(pattern) = parts.get(..1).and_then(objects) {
+
+        // The name in TYPE/NAME may be wrong too, so try the type alone.
+        if let Some(pattern) = parts.get(..1).and_then(objects_pattern) {
             add(Reason::KubernetesName, pattern);
         }
-        for (at, _) in stem.rmatch_indices('/') {
-            add(Reason::Parent, Pattern::Prefix(stem[..=at].to_owned()));
+
+        for (slash_index, _) in stem.rmatch_indices('/') {
+            add(Reason::Parent, Pattern::Prefix(stem[..=slash_index].to_owned()));
         }
         add(Reason::Parent, Pattern::Prefix(String::new()));
         Self(guesses)
@@ -157,7 +179,7 @@ impl Guesses {
 }
 
 /// Reads the `parts` of a key as a resource in one of kubectl's spellings, followed by names.
-fn objects(parts: &[&str]) -> Option<Pattern> {
+fn objects_pattern(parts: &[&str]) -> Option<Pattern> {
     let (resource, names) = parts.strip_prefix(&["registry"]).unwrap_or(parts).split_first()?;
     let resources = Resources::default();
     let resource = resources.named(resource).ok()?.resource;
@@ -176,7 +198,7 @@ impl Sink<Vec<u8>> for Guesses {
                     Which::Prefix(prefix) => key.starts_with(prefix),
                     Which::Key(_) => pattern.matched_len(&key).is_some(),
                 });
-                // The later guesses can no longer win.
+                // This guess has a match, so the less likely ones need not be tested.
                 break;
             }
             if let Some(len) = pattern.matched_len(&key) {

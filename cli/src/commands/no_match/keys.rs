@@ -1,4 +1,4 @@
-//! The notes for a key or prefix that matches nothing.
+//! Prints the notes for a key or prefix that matches nothing.
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _};
 
@@ -27,26 +27,28 @@ impl NoMatch<'_> {
         if self.say_deletion(typed).is_some() {
             return;
         }
-        let nothing = match typed {
+        let not_found = match typed {
             Which::Key(key) => format!("the key {} was not found", quoted(key)),
             Which::Prefix(prefix) if prefix.is_empty() => "no keys were found".to_owned(),
             Which::Prefix(prefix) => format!("no key with the prefix {} was found", quoted(prefix)),
         };
-        let at = if self.revision > 0 {
+        let at_revision = if self.revision > 0 {
             format!(" at revision {}", self.revision)
         } else {
             String::new()
         };
-        self.note(&format!("{nothing}{at}{}", self.context.in_readable_part()));
+        self.note(&format!("{not_found}{at_revision}{}", self.context.in_readable_part()));
         self.suggest_keys(typed);
     }
 
-    /// Says when the key, or the last key with the prefix, was deleted. Returns `None` if the history does not show that.
+    /// Says when the key, or the last key with the prefix, was deleted. Returns `None`, and prints
+    /// nothing, if the history shows no deletion or may not be searched.
     fn say_deletion(&self, typed: &Which) -> Option<()> {
         if !self.may_search() {
             return None;
         }
-        let (subject, last, compacted) = match typed {
+
+        let (subject, last_change, compact_revision) = match typed {
             Which::Key(key) => {
                 let mut options = history::Options::default();
                 (options.reading, options.key) = (self.reading.clone(), key.clone());
@@ -67,16 +69,20 @@ impl NoMatch<'_> {
                 (subject, found.sink.pop()?, found.head.compact_revision)
             }
         };
+
         // An unfinished compaction may have left an old deletion.
-        if !matches!(last.r#type, ChangeType::Delete) || last.revision <= compacted {
+        if !matches!(last_change.r#type, ChangeType::Delete)
+            || last_change.revision <= compact_revision
+        {
             return None;
         }
-        let mark = if last.uncommitted { " (possibly uncommitted)" } else { "" };
-        self.note(&format!("{subject} was deleted at revision {}{mark}", last.revision));
+
+        let mark = if last_change.uncommitted { " (possibly uncommitted)" } else { "" };
+        self.note(&format!("{subject} was deleted at revision {}{mark}", last_change.revision));
         let next = match typed {
             Which::Key(_) => Request::of_process()
                 .without(&["--at", "--before"])
-                .with("--rev", (last.revision - 1).to_string()),
+                .with("--rev", (last_change.revision - 1).to_string()),
             // The other keys may have been deleted earlier.
             Which::Prefix(prefix) => self.other_command("log", prefix),
         };
@@ -92,17 +98,20 @@ impl NoMatch<'_> {
         if is_prefix && text.is_empty() {
             return;
         }
+
         match self.scan(|| Guesses::new(text, is_prefix)).map(Guesses::best) {
-            Some(Some(existing)) => self.suggest(text, &existing),
+            Some(Some(existing)) => self.say_guess(text, &existing),
             Some(None) => {}
-            // The damage is the more likely cause.
+            // The keys were not scanned. In a salvaged db, the damage is the more likely cause.
             None if self.context.salvage => {}
             None if is_prefix => self.note("a prefix must match from the first character and cannot contain wildcards; use `etcdsnap find --keys-only` to search for any part of a key"),
             None => self.note("without --prefix, the key must match exactly; use `etcdsnap find --keys-only` to search for any part of a key"),
         }
     }
 
-    fn suggest(&self, typed: &str, existing: &Existing) {
+    /// Explains how `typed` differs from the `existing` key or prefix, and prints a command to try
+    /// next.
+    fn say_guess(&self, typed: &str, existing: &Existing) {
         let Existing { reason, which, count } = existing;
         let (Which::Key(text) | Which::Prefix(text)) = which;
         let fact = match which {
@@ -115,6 +124,7 @@ impl NoMatch<'_> {
                 format!("{} with {}", counted(*count, "key begins", "keys begin"), quoted(text))
             }
         };
+
         self.note(&match reason {
             Reason::Exists => return,
             Reason::IsPrefix => format!("{fact}: add --prefix"),
@@ -127,6 +137,7 @@ impl NoMatch<'_> {
             Reason::Part => format!("keys are matched starting at the first character, so include the beginning of the key; {fact}"),
             Reason::Parent => format!("{fact}, which `etcdsnap keys` can list"),
         });
+
         let next = match reason {
             Reason::Parent => self.other_command("keys", text),
             Reason::Part if *count > 1 => {
@@ -135,14 +146,15 @@ impl NoMatch<'_> {
                     self.other_command("find", part.trim_matches(['*', '^', '$']).as_bytes());
                 find.with_switch("--keys-only", true).with_switch("--fixed-strings", true)
             }
-            _ => same_command(which),
+            _ => corrected_command(which),
         };
         if is_argument(text) {
             say_command("next: ", &next.to_string());
         }
     }
 
-    /// Returns another `command` for the same state of the input, with `text` as its second operand.
+    /// Returns another `command` for the same state of the input, with `text` as its second
+    /// operand.
     fn other_command(&self, command: &str, text: &[u8]) -> Request {
         let typed = Request::of_process();
         let mut next = Request::new(command, [&self.path.to_owned()]).keeping(&typed, &STATE_FLAGS);
@@ -158,7 +170,7 @@ impl NoMatch<'_> {
 }
 
 /// Returns the user's command with `which` in place of its key or prefix.
-fn same_command(which: &Which) -> Request {
+fn corrected_command(which: &Which) -> Request {
     let (Which::Key(text) | Which::Prefix(text)) = which;
     let mut next = Request::of_process().without(&["--prefix"]);
     if ["top", "diff"].contains(&next.verb()) {

@@ -1,6 +1,7 @@
 //! Explains an empty answer on standard error, and suggests what the user may have meant.
 //!
-//! The notes only add advice. They never change standard output or the exit code, so errors of their searches are ignored.
+//! The notes only add advice. They never change standard output or the exit code, so errors of
+//! their searches are ignored.
 
 mod guesses;
 mod keys;
@@ -19,12 +20,12 @@ use etcdsnap_engine::{
 use super::Context;
 use crate::args::Find;
 
-/// The largest db that is read again for a note, if a person sees that note.
+/// The size of the largest db that is read again for a note, if stderr is a terminal.
 const MAX_BYTES_ON_TERMINAL: u64 = 512 << 20;
-/// A script may ask for many absent keys, and should not wait for notes.
+/// The same limit otherwise. A script may ask for many absent keys, and should not wait for notes.
 const MAX_BYTES_IN_SCRIPT: u64 = 32 << 20;
 
-/// The state in which a command has found nothing.
+/// The input in which a command has found nothing, and the options with which it was read.
 pub struct NoMatch<'n> {
     pub context: &'n Context,
     pub path: &'n Path,
@@ -35,8 +36,8 @@ pub struct NoMatch<'n> {
 }
 
 impl NoMatch<'_> {
-    /// Whether the input may be read again. A note is not worth a download, a salvage, or a decrypted temporary file.
-    /// If WAL entries are lost, a guess about the spelling would mislead.
+    /// Returns whether the input may be read again. A note is not worth a download, a salvage, or a
+    /// decrypted temporary file. If WAL entries are lost, a guess about the spelling would mislead.
     fn may_search(&self) -> bool {
         let Self { context, path, state, .. } = *self;
         if context.global.quiet
@@ -47,24 +48,29 @@ impl NoMatch<'_> {
         {
             return false;
         }
+
         let limit =
             if io::stderr().is_terminal() { MAX_BYTES_ON_TERMINAL } else { MAX_BYTES_IN_SCRIPT };
-        let files = [path.to_owned(), path.join("member/snap/db"), path.join("snap/db")];
-        files.iter().any(|file| file.metadata().is_ok_and(|it| it.is_file() && it.len() <= limit))
+        let db_candidates = [path.to_owned(), path.join("member/snap/db"), path.join("snap/db")];
+        db_candidates
+            .iter()
+            .any(|file| file.metadata().is_ok_and(|it| it.is_file() && it.len() <= limit))
     }
 
-    /// Passes all keys in order to the sink that `begin` creates.
-    fn scan<S: Sink<Vec<u8>>>(&self, begin: impl Fn() -> S) -> Option<S> {
+    /// Passes all keys in order to the sink that `new_sink` creates, and returns that sink. Returns
+    /// `None` if the input may not be read again, or if reading fails.
+    fn scan<S: Sink<Vec<u8>>>(&self, new_sink: impl Fn() -> S) -> Option<S> {
         if !self.may_search() {
             return None;
         }
+
         let mut options = jobs::keys::Options::default();
         options.reading = self.reading.clone();
         // The command has reported the checksum already.
         options.reading.skip_hash_check = true;
         (options.revision, options.keys_only) = (self.revision, true);
         let listed =
-            jobs::keys::keys(self.path, &options, &self.context.ui, |kv| kv.key, |_| begin());
+            jobs::keys::keys(self.path, &options, &self.context.ui, |kv| kv.key, |_| new_sink());
         Some(listed.ok()?.answer.sink)
     }
 

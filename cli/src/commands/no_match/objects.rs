@@ -1,4 +1,4 @@
-//! The notes for Kubernetes objects that are in another namespace, or have another name.
+//! Prints the notes for Kubernetes objects that are in another namespace, or have another name.
 
 use std::{collections::BTreeSet, io};
 
@@ -10,16 +10,17 @@ use super::{
 };
 use crate::{exit::say_command, output::escape, request::Request};
 
-/// The number of names that a note lists.
+/// The maximum number of names that a note lists.
 const MAX_LISTED: usize = 5;
 
-/// Collects where the requested objects exist.
+/// A scan of all keys that collects the namespaces of the requested objects, and similar names.
 #[derive(Clone, Default)]
 struct Search<'s> {
     prefix: &'s str,
     /// The plural name of the resource, or `all`.
     resource: &'s str,
     name: Option<&'s str>,
+    /// Whether there is an object of any resource below `prefix`.
     has_objects: bool,
     namespaces: BTreeSet<String>,
     similar_names: Vec<String>,
@@ -33,6 +34,7 @@ impl Sink<Vec<u8>> for Search<'_> {
         if !is_singular && !["all", object.resource].contains(&self.resource) {
             return Ok(());
         }
+
         let ObjectKey { name, namespace, .. } = object;
         if let Some(typed) = self.name.filter(|typed| *typed != name) {
             let is_close = name.starts_with(typed.trim_end_matches('*')) || is_similar(typed, name);
@@ -50,26 +52,32 @@ impl Sink<Vec<u8>> for Search<'_> {
 }
 
 impl NoMatch<'_> {
-    /// Says where the objects exist that were `asked` for in kubectl's syntax. Without a `namespace`, all were searched.
-    pub fn suggest_objects(&self, asked: &[String], namespace: Option<&str>) {
-        let words = Vec::from_iter(asked.iter().flat_map(|word| word.split('/')));
+    /// Suggests another namespace or name for the objects that `operands` select in kubectl's
+    /// syntax. `namespace` is `None` if the command has searched all namespaces.
+    pub fn suggest_objects(&self, operands: &[String], namespace: Option<&str>) {
+        let words = Vec::from_iter(operands.iter().flat_map(|word| word.split('/')));
         let (resource, name) = match words[..] {
             [] => ("all", None),
             [resource] => (resource, None),
             [resource, name] => (resource, Some(name)),
             _ => return,
         };
+
         let resources = Resources::default();
         let resource = resources.named(resource).map_or(resource, |it| &*it.resource.plural);
         let prefix = self.state.kube.clusters.first().map_or(REGISTRY, String::as_str);
         let search = Search { prefix, resource, name, ..Search::default() };
         let Some(found) = self.scan(|| search.clone()) else { return };
+
         let namespaces = Vec::from_iter(found.namespaces);
         if !found.has_objects {
             self.note(&format!("no Kubernetes objects were found under {}; use `etcdsnap keys` to list the keys in this input", escape(prefix)));
         } else if namespaces.is_empty() {
             if !found.similar_names.is_empty() {
-                self.note(&format!("similar names were found: {}", listed(&found.similar_names)));
+                self.note(&format!(
+                    "similar names were found: {}",
+                    short_list(&found.similar_names)
+                ));
             } else if name.is_some() {
                 self.note(
                     "to list the existing names, run `etcdsnap kube get` with only the type and -A",
@@ -87,21 +95,22 @@ impl NoMatch<'_> {
             self.note(&format!(
                 "{} in the namespace{plural} {}; specify the namespace with -n",
                 escape(&subject),
-                listed(&namespaces)
+                short_list(&namespaces)
             ));
-            if let Some(meant) =
+            if let Some(likely_namespace) =
                 namespaces.iter().find(|it| namespaces.len() == 1 || is_similar(typed, it))
             {
                 say_command(
                     "next: ",
-                    &Request::of_process().with("--namespace", meant).to_string(),
+                    &Request::of_process().with("--namespace", likely_namespace).to_string(),
                 );
             }
         }
     }
 }
 
-fn listed(names: &[String]) -> String {
+/// Joins the first [`MAX_LISTED`] names, and says if there are others.
+fn short_list(names: &[String]) -> String {
     let first = Vec::from_iter(names.iter().take(MAX_LISTED).map(|name| escape(name))).join(", ");
     if names.len() > MAX_LISTED { first + " and others" } else { first }
 }
