@@ -29,15 +29,17 @@ use crate::{
     output::{self, Table, escape},
 };
 
+/// The result for one input, which is also its line of JSON.
 #[derive(Serialize)]
 struct InputReport {
     #[serde(flatten)]
     verified: Answered<Verified>,
-    /// Only for the newest backup of a series.
+    /// The checks of the whole series, if this input is its newest backup.
     #[serde(flatten)]
     backup_series: Option<SeriesReport>,
     #[serde(skip)]
     exit: Exit,
+    /// The kind of the error, if the input could not be read.
     #[serde(skip)]
     read_error: Option<ErrorKind>,
 }
@@ -61,12 +63,14 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
     Ok(answer)
 }
 
+/// Prepares the `--metrics` file. It refuses a file of `save` or `archive`, whose metrics would be
+/// overwritten.
 fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metrics>> {
     let Some(metrics_path) = &args.metrics else { return Ok(None) };
 
     // The metrics may lie in a backup directory, but not in a data dir.
     let inputs = args.inputs.paths.iter().map(PathBuf::as_path);
-    let protected_data_dirs = Vec::from_iter(inputs.filter(|path| is_data_dir_or_member_dir(path)));
+    let protected_data_dirs = Vec::from_iter(inputs.filter(|path| holds_member_data(path)));
     let no_snapshot_file = Path::new("-");
     let metrics = measured::prepare_metrics_file(
         context,
@@ -86,36 +90,30 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
     Ok(metrics)
 }
 
-fn is_data_dir_or_member_dir(path: &Path) -> bool {
+/// Returns whether `path` is a data dir, or the `member` directory of one.
+fn holds_member_data(path: &Path) -> bool {
     path.join("member").is_dir() || path.join("snap").is_dir()
 }
 
 fn options_from_args(context: &Context, args: &args::Verify) -> Result<Options> {
-    let args::Verify {
-        state: resume_file,
-        subset: fraction_of_each_file_to_check,
-        shard: share_of_backup_series,
-        rehearse: etcd_for_test_restore,
-        node_files: requires_certificate_bundle,
-        ..
-    } = args;
-    let needs_newest_backup_of_each_series =
-        args.max_age.is_some() || etcd_for_test_restore.is_some();
+    let checks_backup_series = args.max_age.is_some() || args.rehearse.is_some();
 
     let mut options = Options::default();
     let per_input_options = &mut options.each;
     per_input_options.reading = input::options(context, &args.inputs.reading)?;
     per_input_options.against_log = args.against_wal;
 
-    options.state.clone_from(resume_file);
-    options.subset = *fraction_of_each_file_to_check;
+    options.state.clone_from(&args.state);
+    options.subset = args.subset;
     options.max_duration = args.max_duration;
-    options.shard = *share_of_backup_series;
-    options.with_jobs = needs_newest_backup_of_each_series;
-    options.needs_node_files = *requires_certificate_bundle;
+    options.shard = args.shard;
+    options.with_jobs = checks_backup_series;
+    options.needs_node_files = args.node_files;
     Ok(options)
 }
 
+/// Verifies the inputs and their backup series, and formats the answer. `counts_for_metrics` is
+/// only set if the run was completed.
 fn verify_inputs(
     context: &Context,
     args: &args::Verify,
@@ -137,8 +135,7 @@ fn verify_inputs(
     let run_exit = match run_result {
         Ok(summary) => {
             report_non_backup_files(context, &summary.companions);
-            let all_backup_series = summary.jobs;
-            let series_exit = check_backup_series(&series_checker, all_backup_series, &mut reports);
+            let series_exit = check_backup_series(&series_checker, summary.jobs, &mut reports);
             if reports.is_empty() {
                 context.warn("note: this shard contains no backups");
             }
@@ -162,7 +159,8 @@ fn verify_inputs(
     })
 }
 
-/// Among several inputs, the findings of a damaged one are enough.
+/// Prints the notes about the state of each input. Among several inputs, the default format skips
+/// these notes for a damaged one, because its findings say enough.
 fn say_states(context: &Context, reports: &[InputReport]) {
     let is_brief =
         reports.len() > 1 && context.global.format == Format::Simple && !output::is_verbose();
@@ -174,6 +172,8 @@ fn say_states(context: &Context, reports: &[InputReport]) {
     }
 }
 
+/// Checks each series, and adds the result to the report of its newest backup. Returns the worst
+/// exit code.
 fn check_backup_series(
     checker: &SeriesChecker<'_>,
     all_series: Vec<Job>,
@@ -181,12 +181,12 @@ fn check_backup_series(
 ) -> Exit {
     let mut worst_exit = Exit::Success;
     for series in all_series {
-        let report_of_newest_backup =
+        let newest_report =
             reports.iter_mut().find(|report| report.verified.answer.path == series.newest);
 
         let series_report = checker.check(series);
         worst_exit = worst_exit.max(series_report.exit_code());
-        if let Some(report) = report_of_newest_backup {
+        if let Some(report) = newest_report {
             report.backup_series = Some(series_report);
         }
     }
@@ -206,7 +206,8 @@ fn report_verified_input(
     InputReport { verified, backup_series: None, exit, read_error: None }
 }
 
-/// Such an input gets a line in the JSON too, and does not stop the others from being verified.
+/// Prints the error, and returns a report, so that the input also gets a line of JSON. The error
+/// does not stop the other inputs from being verified.
 fn report_unreadable_input(path: &Path, error: Error) -> InputReport {
     let read_error = Some(error.kind());
     let error = anyhow::Error::from(error);
@@ -217,6 +218,8 @@ fn report_unreadable_input(path: &Path, error: Error) -> InputReport {
     InputReport { verified, backup_series: None, exit: fail_code(&error), read_error }
 }
 
+/// Counts the results for the metrics. An input that is too damaged to be read, or that is not from
+/// etcd, counts as damaged.
 fn count_results(reports: &[InputReport], args: &args::Verify) -> Counts {
     let mut counts = Counts::default();
     for report in reports {

@@ -1,4 +1,7 @@
 //! `--max-age` and `--rehearse`: checks a backup series by its newest intact backup.
+//!
+//! A *series* consists of the backups that one backup job has taken, so the engine calls it a
+//! `Job`.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,12 +19,15 @@ use crate::{
     output::{self, Tone, escape},
 };
 
+/// Runs the checks of a series that the flags ask for.
 pub struct SeriesChecker<'c> {
     context: &'c Context,
     max_age: Option<Duration>,
+    /// The etcd binary that `--rehearse` starts on the restored data.
     test_server: Option<Server>,
 }
 
+/// The results for one series. A result is `None` if its check was not run.
 #[derive(Serialize)]
 pub struct SeriesReport {
     #[serde(rename = "job")]
@@ -32,28 +38,31 @@ pub struct SeriesReport {
     test_restore: Option<TestRestore>,
 }
 
+/// The result of restoring a backup and starting etcd on it.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct TestRestore {
-    /// `None` if the server was not started.
+    /// Whether the test passed, or `None` if the server was not started.
     passed: Option<bool>,
     /// When the test began.
     time: Time,
     etcdsnap_version: &'static str,
     etcd_version: String,
-    /// `None` if the test was not run, or the backup is not one file.
+    /// The checksum of the backup, or `None` if the test was not run or the backup is not one file.
     file_sha256: Option<Digest>,
     #[serde(flatten)]
     expected_hash_if_run: Option<HashKv>,
-    /// From the opening of the backup to the first write.
+    /// The time from the opening of the backup to the first write.
     #[serde(rename = "seconds")]
     seconds_to_first_write: Option<f64>,
+    /// The reason why the test failed or could not be run.
     reason: Option<String>,
 }
 
+/// The result of one check of a series, as a line of the answer.
 struct VerdictLine {
-    /// The released name, for `-w fields`.
-    machine_readable_key: &'static str,
+    /// The name for `-w fields`, which must stay as it was released.
+    field_name: &'static str,
     title: &'static str,
     tone: Tone,
     detail: String,
@@ -65,17 +74,20 @@ impl<'c> SeriesChecker<'c> {
         Ok(Self { context, max_age: args.max_age, test_server })
     }
 
+    /// Checks the age of the newest backup of `series`, and tests a restore if it has an intact
+    /// backup.
     pub fn check(&self, series: Job) -> SeriesReport {
         let is_fresh = self.max_age.map(|max_age| series.is_within(max_age));
 
-        let has_intact_backup = series.has_sound;
         let test_restore = match &self.test_server {
-            Some(server) if has_intact_backup => Some(self.run_test_restore(server, &series)),
+            Some(server) if series.has_sound => Some(self.run_test_restore(server, &series)),
             _ => None,
         };
         SeriesReport { series, is_fresh, test_restore }
     }
 
+    /// Restores the newest backup, and starts `server` on it. If the test cannot be set up, this
+    /// prints the error and reports the test as not run.
     fn run_test_restore(&self, server: &Server, series: &Job) -> TestRestore {
         let not_run = TestRestore {
             passed: None,
@@ -131,14 +143,14 @@ impl SeriesReport {
         }
     }
 
-    /// The lines that follow the reports of all inputs. JSON has the verdicts in the report of the
-    /// newest backup.
+    /// Formats the lines that follow the reports of all inputs. JSON has the verdicts in the report
+    /// of the newest backup.
     pub fn render(&self, format: Format) -> String {
         let verdicts = [self.age_verdict(), self.test_restore_verdict()];
         verdicts.iter().flatten().map(|verdict| verdict.render(format)).collect()
     }
 
-    /// The title of the first verdict that has failed.
+    /// Returns the title of a failed verdict. A failed test restore takes precedence over the age.
     pub fn failure(&self) -> Option<&'static str> {
         let verdicts = [self.test_restore_verdict(), self.age_verdict()].into_iter().flatten();
         verdicts.filter(|verdict| verdict.tone == Tone::Bad).map(|verdict| verdict.title).next()
@@ -148,21 +160,17 @@ impl SeriesReport {
         let is_fresh = self.is_fresh?;
         let title = if is_fresh { "fresh" } else { "STALE" };
         let tone = if is_fresh { Tone::Good } else { Tone::Bad };
-        Some(VerdictLine {
-            machine_readable_key: title,
-            title,
-            tone,
-            detail: describe_age_of_newest_backup(&self.series),
-        })
+        Some(VerdictLine { field_name: title, title, tone, detail: describe_age(&self.series) })
     }
 
+    /// Returns the verdict on the test restore, or `None` if none was attempted.
     fn test_restore_verdict(&self) -> Option<VerdictLine> {
         let test = self.test_restore.as_ref()?;
         let subject = format!("{} with etcd {}", self.series.newest.display(), test.etcd_version);
 
         let Some(HashKv { hash, hash_revision, .. }) = test.expected_hash_if_run else {
             return Some(VerdictLine {
-                machine_readable_key: "NOT REHEARSED",
+                field_name: "NOT REHEARSED",
                 title: "TEST RESTORE NOT RUN",
                 tone: Tone::Bad,
                 detail: subject,
@@ -171,7 +179,7 @@ impl SeriesReport {
 
         let Some(seconds) = test.seconds_to_first_write else {
             return Some(VerdictLine {
-                machine_readable_key: "REHEARSAL FAILED",
+                field_name: "REHEARSAL FAILED",
                 title: "TEST RESTORE FAILED",
                 tone: Tone::Bad,
                 detail: format!("{subject}: {}", test.reason.as_ref()?),
@@ -182,7 +190,7 @@ impl SeriesReport {
             "{subject}: revision {hash_revision}, HashKV {hash}, first write after {seconds:.1} s"
         );
         Some(VerdictLine {
-            machine_readable_key: "rehearsed",
+            field_name: "rehearsed",
             title: "test restore passed",
             tone: Tone::Good,
             detail,
@@ -195,15 +203,15 @@ impl VerdictLine {
         let detail = escape(&self.detail);
         match format {
             Format::Json => String::new(),
-            Format::Fields => output::fields(&[(self.machine_readable_key, detail)]),
+            Format::Fields => output::fields(&[(self.field_name, detail)]),
             Format::Simple | Format::Table => output::verdict_line(self.title, self.tone, &detail),
         }
     }
 }
 
-fn describe_age_of_newest_backup(series: &Job) -> String {
-    let has_intact_backup = series.has_sound;
-    if !has_intact_backup {
+/// Says how old the newest intact backup of `series` is, or why that is unknown.
+fn describe_age(series: &Job) -> String {
+    if !series.has_sound {
         return format!("{}: no intact backup was found", series.name.display());
     }
 
@@ -218,23 +226,21 @@ fn describe_age_of_newest_backup(series: &Job) -> String {
         };
     };
 
-    let time_to_the_second = exact_time.whole();
+    let time = exact_time.whole();
     let time_source =
         if series.time_from == Some("file") { " (the file's modification time)" } else { "" };
     let Some(age_seconds) = series.age_seconds else {
-        return format!(
-            "{newest} is dated in the future, {time_to_the_second}{time_source}: check the clocks"
-        );
+        return format!("{newest} is dated in the future, {time}{time_source}: check the clocks");
     };
 
     let hours = age_seconds / 3600;
     let minutes = age_seconds / 60 % 60;
     format!(
-        "{newest} is the newest backup in its series, taken at {time_to_the_second}{time_source}, {hours} h {minutes} min ago"
+        "{newest} is the newest backup in its series, taken at {time}{time_source}, {hours} h {minutes} min ago"
     )
 }
 
-/// A build that cannot talk to a server.
+/// Stands in for the etcd binary in a build that cannot talk to a server. It is never created.
 #[cfg(not(feature = "live"))]
 struct Server {
     version: String,
@@ -249,10 +255,10 @@ struct TestRestoreOutcome {
 
 #[cfg(not(feature = "live"))]
 impl Server {
-    const BUILT_WITHOUT_ETCD_CLIENT: &str = "--rehearse requires a build with the `live` feature";
+    const UNSUPPORTED: &str = "--rehearse requires a build with the `live` feature";
 
     fn find(_: &std::path::Path) -> Result<Self> {
-        anyhow::bail!(Self::BUILT_WITHOUT_ETCD_CLIENT)
+        anyhow::bail!(Self::UNSUPPORTED)
     }
 
     fn test_restore(
@@ -261,6 +267,6 @@ impl Server {
         _: &etcdsnap_engine::member::Options,
         _: &dyn etcdsnap_engine::progress::Progress,
     ) -> Result<TestRestoreOutcome> {
-        anyhow::bail!(Self::BUILT_WITHOUT_ETCD_CLIENT)
+        anyhow::bail!(Self::UNSUPPORTED)
     }
 }

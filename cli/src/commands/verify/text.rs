@@ -1,5 +1,5 @@
-//! The answer of `verify` about one input: the verdict, the checks that matter, the findings, and
-//! the next command.
+//! Formats the answer of `verify` about one input: the verdict, the checks that matter, the
+//! findings, and the next command.
 
 use std::path::PathBuf;
 
@@ -18,10 +18,10 @@ use crate::{
 const CHECKSUM_CHECK: &str = "trailer";
 const UNUSED_FILES_CHECK: &str = "strays";
 const REVISION_TIMESTAMPS_CHECK: &str = "moments";
-/// Checks the files of a continuous archive, or the compression of a single backup.
+/// The check of the files of a continuous archive, or of the compression of a single backup.
 const CONTAINER_FORMAT_CHECK: &str = "archive";
 const SNAP_FILES_CHECK: &str = "snap";
-/// If these have passed, their details tell the user nothing more.
+/// The checks whose details tell the user nothing more if they have passed.
 const CHECKS_WITHOUT_FACTS: [&str; 5] =
     [CHECKSUM_CHECK, "pages", "records", "members", SNAP_FILES_CHECK];
 const DB_CHECKS: [&str; 5] = [CHECKSUM_CHECK, "pages", "records", "keyspace", "members"];
@@ -62,7 +62,8 @@ pub fn render_details(verified: &Verified) -> String {
     text
 }
 
-/// `save` prints the SHA-256 of the whole file, which differs from the one in the file.
+/// Formats the detail of a check. A matching checksum is labelled as the embedded one, because
+/// `save` also prints the SHA-256 of the whole file, which differs from it.
 fn render_check_detail(verified: &Verified, check: &Check) -> String {
     let is_matching_checksum =
         check.name == CHECKSUM_CHECK && verified.status(check) == CheckStatus::Passed;
@@ -73,7 +74,7 @@ fn render_check_detail(verified: &Verified, check: &Check) -> String {
     }
 }
 
-/// JSON and `-w fields` have the released names instead.
+/// Returns the name under which people see a check. JSON and `-w fields` keep the released names.
 pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
     match check.name {
         CHECKSUM_CHECK => "checksum",
@@ -85,6 +86,7 @@ pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
     }
 }
 
+/// Returns whether the input is a continuous archive, for which alone the timestamps are checked.
 pub fn is_continuous_archive(verified: &Verified) -> bool {
     status_of_check(verified, REVISION_TIMESTAMPS_CHECK).is_some()
 }
@@ -104,6 +106,7 @@ pub fn suggest_doctor(verified: &Verified, paths: &[PathBuf]) -> Option<String> 
     Some(output::next_line(&doctor.to_string()))
 }
 
+/// Formats the first line about an input: its path, and whether it is OK or damaged.
 pub fn render_verdict(result: &Answered<Verified>) -> String {
     let verified = &result.answer;
     let path = escape(&verified.path.display().to_string());
@@ -125,7 +128,7 @@ pub fn render_verdict(result: &Answered<Verified>) -> String {
     output::wrapped("", &line)
 }
 
-/// Says which file is damaged, if that is only the db or only the WAL.
+/// Counts the problems, and says which file is damaged if that is only the db or only the WAL.
 fn summarize_damage(result: &Answered<Verified>) -> String {
     let verified = &result.answer;
     let root_causes = causes(&verified.findings);
@@ -151,23 +154,23 @@ fn summarize_damage(result: &Answered<Verified>) -> String {
     }
 }
 
-/// Without `--verbose`, the findings stand for the checks that have failed, and a check that has
-/// passed is only shown for its facts. A skipped check is shown if that leaves something unverified.
+/// Returns whether a check gets a line. Without `--verbose`, the findings stand for the checks that
+/// have failed, and a check that has passed is only shown for its facts. A skipped check is shown
+/// if that leaves something unverified.
 fn should_show_check(verified: &Verified, check: &Check) -> bool {
     if output::is_verbose() {
         return true;
     }
-    // Beside damage, these say how much of the data is still usable.
+    // For a damaged input, these checks say how much of the data is still usable.
     if !verified.sound {
         return check.name == "wal" || (check.name == CONTAINER_FORMAT_CHECK && !check.sound);
     }
 
-    let is_db_verified_by_wal_instead =
-        status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
+    let is_verified_by_wal = status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
     match (verified.status(check), check.name) {
         (CheckStatus::Skipped, SNAP_FILES_CHECK) => false,
         // The db of a data dir never has a checksum.
-        (CheckStatus::Skipped, CHECKSUM_CHECK) => !is_db_verified_by_wal_instead,
+        (CheckStatus::Skipped, CHECKSUM_CHECK) => !is_verified_by_wal,
         (CheckStatus::Skipped, _) => true,
         (CheckStatus::Passed, CONTAINER_FORMAT_CHECK) => {
             is_continuous_archive(verified) || is_partly_checked(verified)
@@ -176,7 +179,7 @@ fn should_show_check(verified: &Verified, check: &Check) -> bool {
     }
 }
 
-/// Whether only some chunks of a compressed snapshot were read, as with `--subset`.
+/// Returns whether only some chunks of a compressed snapshot were read, as with `--subset`.
 pub fn is_partly_checked(verified: &Verified) -> bool {
     let has = |name| status_of_check(verified, name).is_some();
     has(CONTAINER_FORMAT_CHECK) && !has("pages") && !is_continuous_archive(verified)
@@ -190,6 +193,7 @@ pub fn has_warnings(verified: &Verified) -> bool {
     verified.findings.iter().any(|finding| finding.severity == Severity::Warning)
 }
 
+/// Returns whether the input is a data dir: it has a WAL, and is not a continuous archive.
 pub fn is_data_dir(verified: &Verified) -> bool {
     status_of_check(verified, "wal").is_some() && !is_continuous_archive(verified)
 }

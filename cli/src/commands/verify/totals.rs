@@ -1,4 +1,4 @@
-//! The verdict of `verify` on all of its inputs together.
+//! Formats the verdict of `verify` on all of its inputs together.
 
 use std::{path::PathBuf, slice};
 
@@ -11,7 +11,8 @@ use crate::{
     output::{self, Judgement, LISTED, Tone, Verdict, escape, hanging, is_verbose, name_list},
 };
 
-/// `given` are the paths on the command line, and `exit` is the code with which the command will end.
+/// Builds the answer in the default format. `given` are the paths on the command line, and `exit`
+/// is the code with which the command will end.
 pub(super) fn judge(given: &[PathBuf], reports: &[InputReport], exit: Exit) -> Judgement {
     let all_series = || reports.iter().filter_map(|report| report.backup_series.as_ref());
     let series_lines = String::from_iter(all_series().map(|series| series.render(Format::Simple)));
@@ -46,14 +47,14 @@ pub(super) fn judge(given: &[PathBuf], reports: &[InputReport], exit: Exit) -> J
     }
 }
 
-/// The inputs by their results.
+/// The inputs, grouped by their results.
 struct Totals<'r> {
     damaged: Vec<&'r InputReport>,
-    /// Their errors are on standard error.
+    /// The inputs that could not be read. Their errors are already on stderr.
     unreadable: Vec<&'r InputReport>,
     intact: Vec<&'r InputReport>,
-    /// Such as `12 backups`.
-    all: String,
+    /// The number of all inputs with its noun, such as `12 backups`.
+    total: String,
 }
 
 impl<'r> Totals<'r> {
@@ -64,39 +65,47 @@ impl<'r> Totals<'r> {
 
         let count = reports.len() as u64;
         let has_data_dir = reports.iter().any(|report| text::is_data_dir(&report.verified.answer));
-        let all = if has_data_dir {
+        let total = if has_data_dir {
             counted(count, "input", "inputs")
         } else {
             counted(count, "backup", "backups")
         };
-        Self { damaged, unreadable, intact, all }
+        Self { damaged, unreadable, intact, total }
     }
 
+    /// Returns the verdict for the worst result. `series_failure` is the title of a failed series
+    /// check.
     fn verdict(&self, series_failure: Option<&str>, exit: Exit) -> Verdict {
-        let Self { damaged, unreadable, intact, all } = self;
+        let Self { damaged, unreadable, intact, total } = self;
         let unread = format!("{} could not be verified", name_list(&paths(unreadable)));
 
         if !damaged.is_empty() {
             let also =
                 if unreadable.is_empty() { String::new() } else { format!(", and {unread}") };
-            Verdict::new("DAMAGED", Tone::Bad, &format!("{} of {all}{also}", damaged.len()))
+            Verdict::new("DAMAGED", Tone::Bad, &format!("{} of {total}{also}", damaged.len()))
         } else if !unreadable.is_empty() {
-            Verdict::new("NOT VERIFIED", Tone::Bad, &format!("{} of {all}", unreadable.len()))
+            Verdict::new("NOT VERIFIED", Tone::Bad, &format!("{} of {total}", unreadable.len()))
         } else if let Some(title) = series_failure {
-            Verdict::new(title, Tone::Bad, &format!("no damage was found in {all}, but see below"))
+            Verdict::new(
+                title,
+                Tone::Bad,
+                &format!("no damage was found in {total}, but see below"),
+            )
         } else if exit != Exit::Success {
-            let summary = format!("no damage was found in {all}, but there was an error");
+            let summary = format!("no damage was found in {total}, but there was an error");
             Verdict::new("NOT VERIFIED", Tone::Bad, &summary)
         } else if intact.iter().any(|report| text::is_partly_checked(&report.verified.answer)) {
-            let summary = format!("no damage was found in the parts of {all} that were checked");
+            let summary = format!("no damage was found in the parts of {total} that were checked");
             Verdict::new("OK", Tone::Good, &summary)
         } else if intact.iter().any(|report| text::has_warnings(&report.verified.answer)) {
-            Verdict::new("OK", Tone::Uneasy, &format!("{all} are intact, but there are warnings"))
+            Verdict::new("OK", Tone::Uneasy, &format!("{total} are intact, but there are warnings"))
         } else {
-            Verdict::new("OK", Tone::Good, &format!("{all} are intact"))
+            Verdict::new("OK", Tone::Good, &format!("{total} are intact"))
         }
     }
 
+    /// Formats the intact inputs. Those that need details get their own lines, and the others are
+    /// listed by how thoroughly they were checked.
     fn render_intact(&self) -> String {
         // The checks of a continuous archive say how much of it could be replayed.
         let needs_details = |report: &&&InputReport| {
@@ -105,20 +114,22 @@ impl<'r> Totals<'r> {
         };
         let (described, listed): (Vec<&InputReport>, Vec<&InputReport>) =
             self.intact.iter().partition(needs_details);
-        let (partly, fully): (Vec<&InputReport>, Vec<&InputReport>) =
+        let (partly_checked, fully_checked): (Vec<&InputReport>, Vec<&InputReport>) =
             listed.into_iter().partition(|report| text::is_partly_checked(&report.verified.answer));
 
         // Only the WAL shows a changed value, so "intact" means less for these members.
         let intact_where = |is_wanted: fn(&Verified) -> bool| {
-            Vec::from_iter(fully.iter().copied().filter(|it| is_wanted(&it.verified.answer)))
+            Vec::from_iter(
+                fully_checked.iter().copied().filter(|it| is_wanted(&it.verified.answer)),
+            )
         };
         let partly_compared = intact_where(|verified| verified.is_partly_compared_with_wal);
         let not_compared = intact_where(text::is_wal_comparison_skipped);
 
         let mut text = render_inputs(&described, "without damage");
         for (label, reports) in [
-            ("partly checked: ", partly),
-            ("intact: ", fully),
+            ("partly checked: ", partly_checked),
+            ("intact: ", fully_checked),
             ("db only partly compared with the WAL: ", partly_compared),
             ("db not compared with the WAL: ", not_compared),
         ] {
@@ -129,19 +140,23 @@ impl<'r> Totals<'r> {
         text
     }
 
-    /// Repeats the verdict if anything is wrong, because only the end may be on the screen.
+    /// Formats what to do next. Unless that is a `doctor` command, it repeats the verdict, because
+    /// only the end of the answer may be on the screen.
     fn next_step(&self, verdict: &Verdict, given: &[PathBuf]) -> String {
-        let Self { damaged, unreadable, intact, all } = self;
+        let Self { damaged, unreadable, intact, total } = self;
         let title = &verdict.title;
         // An intact backup can replace a damaged one, but not a member.
-        let is_needed = |verified: &&Verified| intact.is_empty() || text::is_data_dir(verified);
-        let needed = damaged.iter().map(|it| &it.verified.answer).find(is_needed);
+        let needs_recovery =
+            |verified: &&Verified| intact.is_empty() || text::is_data_dir(verified);
+        let to_recover = damaged.iter().map(|it| &it.verified.answer).find(needs_recovery);
 
-        if let Some(doctor) = needed.and_then(|needed| text::suggest_doctor(needed, given)) {
+        if let Some(doctor) =
+            to_recover.and_then(|to_recover| text::suggest_doctor(to_recover, given))
+        {
             doctor
         } else if !damaged.is_empty() {
             let names = name_list(&paths(damaged));
-            hanging(&format!("{title}: {} of {all}. Do not restore {names}", damaged.len()))
+            hanging(&format!("{title}: {} of {total}. Do not restore {names}", damaged.len()))
         } else if !unreadable.is_empty() {
             let names = name_list(&paths(unreadable));
             hanging(&format!("{title}: correct the errors above, and verify {names} again"))
