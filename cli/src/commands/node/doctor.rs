@@ -1,4 +1,5 @@
-//! `doctor` without a path: examines this node, and names the cause and one next step. It changes nothing.
+//! `doctor` without a path: examines this node, and names the cause and one next step. It changes
+//! nothing.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     args::{self, Connection, Format},
-    commands::doctor::{self as of_paths, Told, render},
+    commands::doctor::{self as path_doctor, Told, render},
     context::Context,
     exit::{Answer, Exit},
     node::{
@@ -27,26 +28,28 @@ use crate::{
     output::{self, Table, Tone, visible, wrapped},
 };
 
-/// How long a usual start takes to find a leader.
-const START: Duration = Duration::from_secs(12);
+/// The time that a starting member usually needs to find a leader.
+const STARTUP_TIME: Duration = Duration::from_secs(12);
 const CHECK_NETWORK: &str =
     "run doctor on the other nodes. If any is HEALTHY, fix the network and skip the other steps";
-const BY_HAND: [&str; 4] = [
+const MANUAL_RECOVERY_STEPS: [&str; 4] = [
     "stop every node with `etcdsnap node stop`",
     "copy the data dirs of all nodes to one node",
     "recover on that node with `etcdsnap recover COPY… BACKUP --apply --others-stopped`",
     "rejoin the other nodes, one at a time, with `etcdsnap node rejoin`",
 ];
 
+/// Everything that `doctor` has found out about this node.
 struct Report<'r> {
     host: &'r Host<'r>,
-    seen: Observation,
+    observation: Observation,
     diagnosis: Diagnosis,
     advice: NodeAdvice,
     checks: Vec<CheckReport>,
 }
 
-/// The exit code is 0 only if the node is healthy.
+/// Examines this node, and waits a little if etcd is starting. If k3s or RKE2 manages etcd, it only
+/// examines the data dir. Otherwise, the exit code is 0 only if the node is healthy.
 pub fn doctor(
     context: &Context,
     connection: &Connection,
@@ -64,7 +67,7 @@ pub fn doctor(
     ) {
         Ok(host) => host,
         Err(error) => {
-            let managed = super::managed(&error).ok_or_else(|| {
+            let managed = super::find_distribution(&error).ok_or_else(|| {
                 error.context("no path was specified, so doctor tried to examine etcd on this node")
             })?;
             ensure!(
@@ -74,28 +77,30 @@ pub fn doctor(
                 managed.data_dir.display()
             );
             (args.evidence.paths, args.manifest) = (vec![managed.data_dir], None);
-            return of_paths::run(context, &args);
+            return path_doctor::run(context, &args);
         }
     };
+
     let mut options = Options::default();
     (options.release, options.quota_bytes) = (args.for_etcd, args.evidence.quota_backend_bytes);
-    let began = Instant::now();
+    let started = Instant::now();
     let report = loop {
-        // One slow look may span an election, and must not be the last.
-        let is_last = began.elapsed() > START;
+        // The time is checked first: a slow observation may span an election, and must be repeated.
+        let is_last_attempt = started.elapsed() > STARTUP_TIME;
         let diagnosis = Diagnosis::new(host, options.clone(), &Told(context))?;
-        let seen = observe(host, Some(&diagnosis))?;
-        let advice = advise(&seen, &host.request);
-        if advice.state != NodeState::Starting || is_last || context.ui.interrupted() {
-            let checks = run_health_checks(&seen, &host.request);
-            break Report { host, seen, diagnosis, advice, checks };
+        let observation = observe(host, Some(&diagnosis))?;
+        let advice = advise(&observation, &host.request);
+        if advice.state != NodeState::Starting || is_last_attempt || context.ui.interrupted() {
+            let checks = run_health_checks(&observation, &host.request);
+            break Report { host, observation, diagnosis, advice, checks };
         }
         std::thread::sleep(Duration::from_secs(1));
     };
+
     let NodeAdvice { state, cause, step, .. } = &report.advice;
     let fields = [
         ("State", state.name()),
-        ("Cause", short(cause)),
+        ("Cause", shorten(cause)),
         ("Command", step.command().unwrap_or_default()),
     ];
     let text = match (context.global.format, &report.diagnosis.0) {
@@ -113,28 +118,32 @@ pub fn doctor(
 }
 
 impl Report<'_> {
+    /// Formats the state and its cause, the next steps, and then the facts about the node.
     fn text(&self) -> String {
-        const MOST_WARNINGS: usize = 3;
-        let Self { seen, advice, .. } = self;
+        const MAX_WARNINGS: usize = 3;
+        let Self { observation, advice, .. } = self;
         let tone = if advice.state == NodeState::Healthy { Tone::Good } else { Tone::Bad };
         let mut text = wrapped(
             &format!("{}: ", output::coloured(&advice.state.title(), tone)),
-            &short(&advice.cause),
+            &shorten(&advice.cause),
         );
-        let safe = |text: &str| visible(text.as_bytes());
-        text += &match (&advice.step, self.silent().join(", ")) {
-            (NextStep::Manual(task), _) => wrapped("to do by hand: ", &safe(task)),
-            (NextStep::Nothing, silent) if !silent.is_empty() => wrapped(
+
+        let printable = |text: &str| visible(text.as_bytes());
+        text += &match (&advice.step, self.unreachable_voters().join(", ")) {
+            (NextStep::Manual(task), _) => wrapped("to do by hand: ", &printable(task)),
+            (NextStep::Nothing, unreachable) if !unreachable.is_empty() => wrapped(
                 "to do: ",
                 &format!(
                     "run `etcdsnap doctor` on {}, or on the machine that replaces it",
-                    safe(&silent)
+                    printable(&unreachable)
                 ),
             ),
-            (step, _) => output::next_line(&safe(step.command().as_deref().unwrap_or("nothing"))),
+            (step, _) => {
+                output::next_line(&printable(step.command().as_deref().unwrap_or("nothing")))
+            }
         };
         text.extend(advice.choices.iter().map(Alternative::lines));
-        let without_backup = advice.without_backup.as_deref().map(safe);
+        let without_backup = advice.without_backup.as_deref().map(printable);
         text.extend(without_backup.map(|it| output::command_line("without a backup: ", &it)));
         text.extend(advice.question.map(|question| wrapped("first: ", question)));
         if matches!(advice.step, NextStep::Playbook(_)) {
@@ -142,53 +151,60 @@ impl Report<'_> {
                 "where: ",
                 "run that command on a machine that has Ansible, the etcdsnap package and SSH access to every node. List your backups in the etcd_backups variable, and set credentials in etcd_environment",
             );
-            let has_moved = seen.listed_address() == ListedAddress::Changed;
-            let steps = (!has_moved).then_some(CHECK_NETWORK).into_iter().chain(BY_HAND);
-            let numbered = (1..).zip(steps).filter(|_| !seen.client.has_playbook);
+            let has_moved = observation.listed_address() == ListedAddress::Changed;
+            let steps =
+                (!has_moved).then_some(CHECK_NETWORK).into_iter().chain(MANUAL_RECOVERY_STEPS);
+            let numbered = (1..).zip(steps).filter(|_| !observation.client.has_playbook);
             text.extend(
                 numbered.map(|(number, step)| wrapped("by hand: ", &format!("{number}. {step}"))),
             );
         }
-        let etcd = match seen.local_etcd.status() {
-            Some(own) => format!(
+
+        let etcd = match observation.local_etcd.status() {
+            Some(local) => format!(
                 "cluster {}, revision {}, {} leader",
-                own.cluster,
-                own.revision,
-                if own.has_leader { "with a" } else { "no" }
+                local.cluster,
+                local.revision,
+                if local.has_leader { "with a" } else { "no" }
             ),
-            None if seen.local_etcd.is_port_closed() => match &seen.last_exit {
+            None if observation.local_etcd.is_port_closed() => match &observation.last_exit {
                 Some(exit) => format!("is not listening, and its last process {exit}"),
                 None => "is not listening".to_owned(),
             },
             None => "is listening, but does not answer".to_owned(),
         };
         let files = self.diagnosis.0.as_ref().map_or_else(ToString::to_string, |files| {
-            let own = files.members.first();
-            let keys = own
+            let local = files.members.first();
+            let keys = local
                 .and_then(|it| it.keys)
                 .map(|keys| format!(", {}", counted(keys, "key", "keys")));
-            let verdict = match own.map_or(Some(files.verdict), |it| it.verdict) {
+            let verdict = match local.map_or(Some(files.verdict), |it| it.verdict) {
                 Some(Verdict::SalvageOnly) => {
                     "damaged (full recovery requires a backup or another member's data)"
                 }
-                _ => own.map_or(files.verdict.as_str(), |it| it.verdict_name()),
+                _ => local.map_or(files.verdict.as_str(), |it| it.verdict_name()),
             };
             verdict.to_owned() + &keys.unwrap_or_default()
         });
-        let others = match seen.peers.len() {
+        let others = match observation.peers.len() {
             0 => "none known".to_owned(),
-            asked => {
-                format!("{} of {asked} respond and have a leader", seen.serving_peers().count())
+            peer_count => {
+                format!(
+                    "{} of {peer_count} respond and have a leader",
+                    observation.serving_peers().count()
+                )
             }
         };
+
         let mut facts = vec![
             ("node: ", self.host.describe()),
             ("etcd: ", etcd),
             ("files: ", files),
             ("others: ", others),
         ];
-        match &seen.etcd_log {
-            _ if seen.local_etcd.status_if_serving().is_some() || seen.is_kept_stopped => {}
+        match &observation.etcd_log {
+            _ if observation.local_etcd.status_if_serving().is_some()
+                || observation.is_kept_stopped => {}
             Probed::Known(log) => facts.push(("etcd's output: ", log.reason.clone())),
             Probed::Unknown(why) => facts.push(("etcd's output: ", format!("unknown: {why}"))),
             Probed::Skipped => {}
@@ -198,41 +214,47 @@ impl Report<'_> {
             let bootstrap = notes.filter(|it| it.code == Code::NewlyFounded);
             facts.extend(bootstrap.map(|it| ("note: ", it.message.clone())));
 
-            // The lines for the files and the warnings already name those two.
+            // The lines for the files and the warnings already cover these two checks.
             let unchecked = self.checks.iter().filter(|check| {
                 check.result == CheckResult::NotChecked
                     && !["files", "control-plane"].contains(&check.name)
             });
             facts.extend(
-                unchecked.map(|check| ("not checked: ", format!("whether {}", describe(check)))),
+                unchecked
+                    .map(|check| ("not checked: ", format!("whether {}", describe_check(check)))),
             );
         }
-        facts.extend(self.warnings().into_iter().take(MOST_WARNINGS).map(|it| ("warning: ", it)));
-        text + &String::from_iter(facts.iter().map(|(lead, fact)| wrapped(lead, &short(fact))))
+        facts.extend(self.warnings().into_iter().take(MAX_WARNINGS).map(|it| ("warning: ", it)));
+        text + &String::from_iter(facts.iter().map(|(label, fact)| wrapped(label, &shorten(fact))))
     }
 
+    /// Formats the result of each health check, for `--verbose`.
     fn checklist(&self) -> String {
         let line = |check: &CheckReport| {
-            let lead = match check.result {
+            let label = match check.result {
                 CheckResult::Passed => "  passed       ",
                 CheckResult::Failed => "  FAILED       ",
                 CheckResult::NotChecked => "  not checked  ",
             };
-            wrapped(lead, &visible(describe(check).as_bytes()))
+            wrapped(label, &visible(describe_check(check).as_bytes()))
         };
         "checks:\n".to_owned() + &String::from_iter(self.checks.iter().map(line))
     }
 
-    fn silent(&self) -> Vec<String> {
-        self.seen.quorum_margin().unwrap_or_default().unreachable_voters
+    fn unreachable_voters(&self) -> Vec<String> {
+        self.observation.quorum_margin().unwrap_or_default().unreachable_voters
     }
 
+    /// Collects the warnings. Most are only included for a healthy node; one about another etcd, an
+    /// old dir or stray data always is.
     fn warnings(&self) -> Vec<String> {
-        let (seen, is_healthy) = (&self.seen, self.advice.state == NodeState::Healthy);
-        let mut all = Vec::from_iter(seen.unidentified_peer_urls.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
-        all.extend(seen.old_dir_warnings().into_iter().map(|warning| warning.text));
+        let (observation, is_healthy) =
+            (&self.observation, self.advice.state == NodeState::Healthy);
+        let mut warnings = Vec::from_iter(observation.unidentified_peer_urls.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
+        warnings.extend(observation.old_dir_warnings().into_iter().map(|warning| warning.text));
+
         if is_healthy {
-            let latent = seen.faults.iter().filter(|it| {
+            let latent_faults = observation.faults.iter().filter(|it| {
                 matches!(
                     it.kind,
                     FaultKind::UnitCannotStart
@@ -240,39 +262,47 @@ impl Report<'_> {
                         | FaultKind::WrongDataOwner
                 )
             });
-            all.extend(latent.map(|it| &it.cause).chain(&seen.control_plane.unchecked).cloned());
-            all.extend(
-                seen.failed_queries()
+            warnings.extend(
+                latent_faults
+                    .map(|it| &it.cause)
+                    .chain(&observation.control_plane.unchecked)
+                    .cloned(),
+            );
+            warnings.extend(
+                observation
+                    .failed_queries()
                     .into_iter()
                     .map(|query| format!("failed to query a member: {}", query.error)),
             );
-            let rivals = seen.serving_peers().filter(|other| {
-                seen.local_etcd
+            let foreign_peers = observation.serving_peers().filter(|other| {
+                observation
+                    .local_etcd
                     .status()
                     .is_some_and(|local| !local.is_in_cluster_with(other.status))
             });
-            all.extend(rivals.map(|ServingPeer { peer, status }| {
+            warnings.extend(foreign_peers.map(|ServingPeer { peer, status }| {
                 format!("{} serves another {}", peer.name, status.describe())
             }));
         }
-        let found = self
+
+        let file_warnings = self
             .diagnosis
             .findings()
             .filter(|it| it.severity == Severity::Warning && it.code != Code::Running);
-        all.extend(
-            found
+        warnings.extend(
+            file_warnings
                 .filter(|it| is_healthy || it.code == Code::StrayData)
                 .map(|it| it.message.clone()),
         );
-        all
+        warnings
     }
 
     fn json(&self) -> Value {
-        let Self { seen, advice, .. } = self;
-        let journal = match JournalStatus::of(seen) {
+        let Self { observation, advice, .. } = self;
+        let journal = match JournalStatus::of(observation) {
             JournalStatus::Abandoned { journal, reason } => Some(journal.abandoned(reason)),
             JournalStatus::Unfinished(_) | JournalStatus::NothingPending => {
-                seen.last_data_dir_swap.clone()
+                observation.last_data_dir_swap.clone()
             }
         };
         json!({
@@ -283,24 +313,24 @@ impl Report<'_> {
             "commandWithoutBackup": advice.without_backup,
             "choices": advice.choices,
             "warnings": self.warnings(),
-            "name": seen.settings.name,
-            "dataDir": seen.settings.data_dir,
-            "walDir": seen.settings.wal_dir,
+            "name": observation.settings.name,
+            "dataDir": observation.settings.data_dir,
+            "walDir": observation.settings.wal_dir,
             "clientUrl": self.host.advertised_url(),
-            "hasData": seen.data.has_db || seen.data.has_log,
-            "etcdRuns": !seen.local_etcd.is_port_closed(),
-            "servesUnsavedDb": seen.serves_unsaved_db(),
-            "hasLeader": seen.local_etcd.status_if_serving().is_some(),
-            "clusterId": seen.cluster(),
-            "revision": seen.revision(),
-            "voters": seen.voter_count(),
-            "silentVoters": self.silent(),
-            "unasked": Vec::from_iter(seen.failed_queries().iter().map(|query| json!({ "url": query.target, "why": query.error }))),
-            "unidentifiedCallers": seen.unidentified_peer_urls,
-            "oldDirs": Vec::from_iter(seen.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
-            "dbCopies": Vec::from_iter(seen.old_dirs_to_recover_from().iter().filter(|it| it.is_file).map(|it| it.path.to_string_lossy())),
-            "listedAddress": seen.listed_address(),
-            "otherDirs": Vec::from_iter(seen.old_dirs.iter().map(|dir| json!({
+            "hasData": observation.data.has_db || observation.data.has_log,
+            "etcdRuns": !observation.local_etcd.is_port_closed(),
+            "servesUnsavedDb": observation.serves_unsaved_db(),
+            "hasLeader": observation.local_etcd.status_if_serving().is_some(),
+            "clusterId": observation.cluster(),
+            "revision": observation.revision(),
+            "voters": observation.voter_count(),
+            "silentVoters": self.unreachable_voters(),
+            "unasked": Vec::from_iter(observation.failed_queries().iter().map(|query| json!({ "url": query.target, "why": query.error }))),
+            "unidentifiedCallers": observation.unidentified_peer_urls,
+            "oldDirs": Vec::from_iter(observation.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
+            "dbCopies": Vec::from_iter(observation.old_dirs_to_recover_from().iter().filter(|it| it.is_file).map(|it| it.path.to_string_lossy())),
+            "listedAddress": observation.listed_address(),
+            "otherDirs": Vec::from_iter(observation.old_dirs.iter().map(|dir| json!({
                 "path": dir.path.to_string_lossy(),
                 "clusterId": dir.cluster,
                 "revision": dir.revision,
@@ -309,24 +339,25 @@ impl Report<'_> {
             }))),
             "checks": self.checks,
             "lastExchange": journal,
-            "lastExit": seen.last_exit.as_ref().map(|exit| format!("etcd {exit}")),
+            "lastExit": observation.last_exit.as_ref().map(|exit| format!("etcd {exit}")),
             "files": self.diagnosis.0.as_ref().ok(),
         })
     }
 }
 
-fn describe(check: &CheckReport) -> String {
+fn describe_check(check: &CheckReport) -> String {
     match &check.detail {
         Some(detail) => format!("{}: {detail}", check.claim),
         None => check.claim.to_owned(),
     }
 }
 
-/// The first words of a text, for a line of at most 200 characters. The JSON has all of it.
-fn short(text: &str) -> String {
-    const LONGEST: usize = 180;
+/// Cuts a text after a word, so that a line with its label has at most 200 characters. The JSON has
+/// the whole text.
+fn shorten(text: &str) -> String {
+    const MAX_CHARS: usize = 180;
     let text = visible(text.as_bytes());
-    match text.char_indices().nth(LONGEST) {
+    match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{}…", &text[..text[..end].rfind(' ').unwrap_or(end)]),
         None => text,
     }

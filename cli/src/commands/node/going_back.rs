@@ -1,4 +1,4 @@
-//! Says in a few lines what an earlier state means for the cluster.
+//! Tells the user what the cluster loses and regains if it is rolled back to an earlier state.
 
 use std::time::Duration;
 
@@ -13,18 +13,20 @@ use crate::{
     output::visible,
 };
 
-const NAMED: usize = 5;
+/// The number of items that a line usually names.
+const MAX_NAMED: usize = 5;
 
-/// Also gives `run` what its answer needs.
+/// Prints the time to which the cluster goes back, the objects that change, and the newer writes
+/// that are moved away. It also stores them in `executor`, which reports them in its answer.
 pub(super) fn show(
     host: &Host<'_>,
     console: Console<'_>,
-    seen: &Observation,
+    observation: &Observation,
     next: &Staged,
     executor: &mut PlanExecutor<'_>,
 ) {
-    let ago = |seconds: i64| {
-        let age = (seen.now - seconds).max(0).unsigned_abs();
+    let time_and_age = |seconds: i64| {
+        let age = (observation.now - seconds).max(0).unsigned_abs();
         let age = humantime::format_duration(Duration::from_secs(if age < 3600 {
             age
         } else {
@@ -34,83 +36,92 @@ pub(super) fn show(
     };
     console.say(
         "goes back to: ",
-        &match (next.time, seen.inputs.newest_write_time) {
+        &match (next.time, observation.inputs.newest_write_time) {
             // The control plane may have been down before the backup.
             (Some(time), Some(modified)) if modified - time.seconds() > 60 => format!(
                 "{} or later; the input was last written at {}",
-                ago(time.seconds()),
-                ago(modified)
+                time_and_age(time.seconds()),
+                time_and_age(modified)
             ),
-            (Some(time), _) => ago(time.seconds()),
+            (Some(time), _) => time_and_age(time.seconds()),
             (None, Some(modified)) => {
-                format!("an unknown time; the input was last written at {}", ago(modified))
+                format!("an unknown time; the input was last written at {}", time_and_age(modified))
             }
             (None, None) => "an unknown time".to_owned(),
         },
     );
-    executor.going_back = next.going_back.clone().filter(|_| !seen.has_lost_data());
-    let listed = || {
+
+    executor.going_back = next.going_back.clone().filter(|_| !observation.has_lost_data());
+    let query_current_objects = || {
         host.local_member()
             .ok()
-            .filter(|_| !seen.has_lost_data())?
+            .filter(|_| !observation.has_lost_data())?
             .landmarks(host.node.prefix())
             .ok()
     };
-    let sides = match &executor.going_back {
-        Some(found) => {
-            for (lead, objects) in [("objects that vanish: ", &found.vanishing), ("objects that return: ", &found.returning), ("objects that revert: ", &found.changing)] {
+    let differences = match &executor.going_back {
+        Some(changes) => {
+            for (label, objects) in [("objects that vanish: ", &changes.vanishing), ("objects that return: ", &changes.returning), ("objects that revert: ", &changes.changing)] {
                 let mut counts = Vec::from_iter(&objects.counts);
-                // Controllers make these again.
+                // The resources that controllers recreate come last.
                 counts.sort_by_key(|(kind, count)| (matches!(kind.as_str(), "pods" | "replicasets" | "endpoints" | "endpointslices"), std::cmp::Reverse(**count)));
-                say_some(console, lead, &Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind} {count}"))), 2 * NAMED);
+                say_list(console, label, &Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind} {count}"))), 2 * MAX_NAMED);
             }
-            Some((found.vanishing.clone(), found.returning.clone()))
+            Some((changes.vanishing.clone(), changes.returning.clone()))
         }
-        None => listed().map(|present| {
+        None => query_current_objects().map(|current| {
             console.say("not counted: ", "objects other than Nodes and volumes, because etcd is still modifying its data. To see which objects will change, take a new backup and compare the two backups with `etcdsnap kube diff`");
-            (only(&present, &next.landmarks), only(&next.landmarks, &present))
+            (difference(&current, &next.landmarks), difference(&next.landmarks, &current))
         }),
     };
-    if let Some((vanishing, returning)) = sides {
-        say_some(console, "Nodes that vanish: ", &vanishing.nodes, NAMED);
-        say_some(console, "Nodes that return: ", &returning.nodes, NAMED);
-        say_some(console, "volumes that vanish: ", &vanishing.volumes, NAMED);
-        say_some(console, "volumes that return: ", &returning.volumes, NAMED);
+
+    if let Some((vanishing, returning)) = differences {
+        say_list(console, "Nodes that vanish: ", &vanishing.nodes, MAX_NAMED);
+        say_list(console, "Nodes that return: ", &returning.nodes, MAX_NAMED);
+        say_list(console, "volumes that vanish: ", &vanishing.volumes, MAX_NAMED);
+        say_list(console, "volumes that return: ", &returning.volumes, MAX_NAMED);
         executor
             .plan
             .data_dir_swap
             .iter_mut()
             .for_each(|journal| journal.vanishing_nodes.clone_from(&vanishing.nodes));
     } else {
-        say_some(
+        say_list(
             console,
             "afterwards, restart the kubelet on every node except these: ",
             &next.landmarks.nodes,
-            4 * NAMED,
+            4 * MAX_NAMED,
         );
     }
-    if seen.data.has_db || seen.data.has_log {
+
+    if observation.data.has_db || observation.data.has_log {
         executor.newer_writes =
             host.node.newer_writes(next.revision, &host.reading, &host.context.ui);
         console.say(
             "moves away: ",
-            &set_aside(executor.newer_writes.as_ref(), seen.revision(), next.revision),
+            &describe_old_data(
+                executor.newer_writes.as_ref(),
+                observation.revision(),
+                next.revision,
+            ),
         );
     }
 }
 
-fn only(one: &Objects, other: &Objects) -> Objects {
-    let mut only = one.clone();
-    only.nodes.retain(|name| !other.nodes.contains(name));
-    only.volumes.retain(|name| !other.volumes.contains(name));
-    only
+/// Returns `objects` without the Nodes and volumes that `other` also has.
+fn difference(objects: &Objects, other: &Objects) -> Objects {
+    let mut remaining = objects.clone();
+    remaining.nodes.retain(|name| !other.nodes.contains(name));
+    remaining.volumes.retain(|name| !other.volumes.contains(name));
+    remaining
 }
 
-fn say_some(console: Console<'_>, lead: &str, all: &[String], most: usize) {
-    let (named, more) = all.split_at(most.min(all.len()));
+/// Prints the first `limit` items and counts the others. Prints nothing if there are no items.
+fn say_list(console: Console<'_>, label: &str, items: &[String], limit: usize) {
+    let (named, more) = items.split_at(limit.min(items.len()));
     if !named.is_empty() {
         console.say(
-            lead,
+            label,
             &(named.join(", ")
                 + &if more.is_empty() {
                     String::new()
@@ -121,10 +132,15 @@ fn say_some(console: Console<'_>, lead: &str, all: &[String], most: usize) {
     }
 }
 
-fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String {
-    match (newer, own) {
+/// Describes the data that the restore moves away, and its writes after `new_revision`.
+fn describe_old_data(
+    newer: Option<&NewerWrites>,
+    old_revision: Option<i64>,
+    new_revision: i64,
+) -> String {
+    match (newer, old_revision) {
         (Some(newer), _) if newer.writes == 0 => format!(
-            "this node's data at revision {}, with no writes found after revision {next}",
+            "this node's data at revision {}, with no writes found after revision {new_revision}",
             newer.revision
         ),
         (Some(newer), _) => format!(
@@ -132,11 +148,11 @@ fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String
             newer.revision,
             counted(newer.writes, "newer write", "newer writes"),
             counted(newer.keys_written, "key", "keys"),
-            Vec::from_iter(newer.keys.iter().take(NAMED).map(|key| visible(&key.0))).join(" "),
-            if newer.keys.len() > NAMED { " …" } else { "" }
+            Vec::from_iter(newer.keys.iter().take(MAX_NAMED).map(|key| visible(&key.0))).join(" "),
+            if newer.keys.len() > MAX_NAMED { " …" } else { "" }
         ),
-        (None, Some(own)) => format!(
-            "this node's data at revision {own} or later. The newer writes could not be counted"
+        (None, Some(old_revision)) => format!(
+            "this node's data at revision {old_revision} or later. The newer writes could not be counted"
         ),
         (None, None) => {
             "this node's damaged data. `recover --apply` may be able to recover the writes made after the backup"

@@ -1,4 +1,7 @@
-//! The commands that work on this node's own etcd: `node`, `--apply`, and `doctor` without a path. Each observes, plans and runs.
+//! The commands that work on this node's own etcd: `node`, `--apply`, and `doctor` without a path.
+//!
+//! Each command observes the node first. `doctor` then gives advice, and the others make a plan and
+//! execute it.
 
 mod apply;
 mod doctor;
@@ -23,27 +26,32 @@ use crate::{
     suggest::Next,
 };
 
-/// Runs a `node` command.
+/// Runs `node stop`, `node start` or `node rejoin`: plans the actions, asks the user, and executes
+/// them.
 pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result<Answer> {
     let (Node::Stop(Stop { on, .. })
     | Node::Start(Start { on, .. })
     | Node::Rejoin(Rejoin { on, .. })) = command;
     let host =
         Host::find(context, connection, (on.manifest.as_deref(), on.unit.as_deref()), !on.dry_run);
-    let host = &host
-        .map_err(|error| managed(&error).map_or(error, |it| by_manager(&it, command).into()))?;
+    let host = &host.map_err(|error| {
+        find_distribution(&error).map_or(error, |it| distribution_advice(&it, command).into())
+    })?;
     let (console, request) = (Console::new(context, on.yes, on.dry_run)?, &host.request);
     console.say("node: ", &host.describe());
-    let (seen, from, wal_dir) =
+
+    let (observation, from, wal_dir) =
         (observe(host, None)?, request.from.clone(), request.from_wal.clone());
-    let planned = plan_request(&seen, request)
+    let planned = plan_request(&observation, request)
         .inspect_err(|it| it.notes.iter().for_each(|note| console.say(note.label, &note.text)));
     if let (Err(refusal), Some(from)) = (&planned, &from)
         && refusal.kind == RefusalKind::NoData
     {
-        // Damage has its own exit code, which only the engine's error has.
+        // If the data dir is damaged, fail with the engine's error, which has the exit code for
+        // that.
         host.examine(from)?;
     }
+
     let mut executor = PlanExecutor::new(host, console, planned?);
     let mut staging = None;
     if let Some(from) = from.filter(|_| !executor.plan.is_resumed && !on.dry_run) {
@@ -51,7 +59,7 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
             &host.node,
             &Vec::from_iter(wal_dir.iter().chain([&from]).cloned()),
         )?);
-        if seen.inputs.must_copy_to_staging_dir {
+        if observation.inputs.must_copy_to_staging_dir {
             Staging::copy(&host.node, &from, wal_dir.as_deref())?;
         }
     }
@@ -59,15 +67,18 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
         .plan
         .data_dir_swap
         .as_ref()
-        .map(|journal| actions_to_undo_stop(&seen, journal))
+        .map(|journal| actions_to_undo_stop(&observation, journal))
         .unwrap_or_default();
+
     executor.ask()?;
     if matches!(command, Node::Rejoin(_)) && !on.yes && !on.dry_run {
+        // The cluster may have changed while the prompt was waiting.
         let current = plan_again(host, &executor.plan)?;
         executor.plan.actions = current.actions;
         executor.plan.db_copy = executor.plan.db_copy.take().or(current.db_copy);
     }
     staging.into_iter().for_each(Staging::keep);
+
     if executor.begin()? {
         let outcome = plan_again(host, &executor.plan);
         executor.go_on(outcome.map(|_| "the plan is still valid".to_owned()))?;
@@ -75,27 +86,29 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     executor.finish()
 }
 
-/// Plans the same request now, and checks that the user has agreed to all of it.
+/// Plans the request from a new observation. Fails if that plan differs from the `agreed` one in
+/// the new cluster ID, in the members to remove, or in whether it resumes an earlier run.
 fn plan_again(host: &Host<'_>, agreed: &NodePlan) -> Result<NodePlan> {
-    let now = plan_request(&observe(host, None)?, &host.request)?;
-    let [was, is] = [agreed, &now].map(|it| {
+    let current = plan_request(&observe(host, None)?, &host.request)?;
+    let [before, after] = [agreed, &current].map(|plan| {
         (
-            it.data_dir_swap.as_ref().map(|it| it.new_cluster_id),
-            it.is_resumed,
-            it.members_to_remove.clone(),
+            plan.data_dir_swap.as_ref().map(|journal| journal.new_cluster_id),
+            plan.is_resumed,
+            plan.members_to_remove.clone(),
         )
     });
-    ensure!(was == is, "the cluster has changed since the plan was made");
-    Ok(now)
+    ensure!(before == after, "the cluster has changed since the plan was made");
+    Ok(current)
 }
 
-/// The server of k3s or RKE2, if `error` says that a distribution manages this etcd.
-fn managed(error: &anyhow::Error) -> Option<Managed> {
+/// Finds the server of k3s or RKE2, if `error` says that a distribution manages this etcd.
+fn find_distribution(error: &anyhow::Error) -> Option<Managed> {
     (error.downcast_ref().and_then(Error::next) == Some(Hint::SnapshotForManager))
         .then(Managed::find)?
 }
 
-fn by_manager(Managed { program, unit, rejoin, .. }: &Managed, command: &Node) -> Next {
+/// Returns the command to run instead of `command` if k3s or RKE2 manages this etcd.
+fn distribution_advice(Managed { program, unit, rejoin, .. }: &Managed, command: &Node) -> Next {
     let message = format!("{program} manages this etcd");
     match command {
         Node::Stop(_) => Next { message, command: format!("systemctl stop {unit}") },

@@ -10,15 +10,13 @@ use anyhow::Result;
 use etcdsnap_engine::jobs::restore::restore;
 
 pub(super) use self::{
-    options::{options_from_args, restore_contents_from_args},
-    report::{
-        print_keys_with_missing_lease, render_answer, render_start_commands, should_show_finding,
-    },
+    options::{contents_from_args, options_from_args},
+    report::{print_orphaned_keys, render_answer, render_start_commands, should_show_finding},
 };
 use super::Context;
 use crate::{args, exit::Answer, output::finding_line};
 
-const RUNNING_ETCD_UNAFFECTED_NOTE: &str = "note: this restore does not affect a running etcd. To replace a running member's data, run restore with --apply on that member's node";
+const RUNNING_ETCD_NOTE: &str = "note: this restore does not affect a running etcd. To replace a running member's data, run restore with --apply on that member's node";
 
 /// Creates the data dirs, and prints the commands that start their members.
 pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
@@ -28,16 +26,14 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     }
 
     let started = Instant::now();
-    let restored =
-        restore(&args.path, &options, &context.ui).inspect_err(print_keys_with_missing_lease)?;
+    let restored = restore(&args.path, &options, &context.ui).inspect_err(print_orphaned_keys)?;
 
     let mut next_steps = String::new();
     if !restored.dry_run {
-        next_steps += &finding_line(RUNNING_ETCD_UNAFFECTED_NOTE);
+        next_steps += &finding_line(RUNNING_ETCD_NOTE);
     }
-    next_steps += &render_start_commands(report::new_data_dirs(&restored), restored.dry_run);
+    next_steps += &render_start_commands(&restored.restored, restored.dry_run);
 
     let summary = report::summarize_restore(&restored, started, next_steps);
-    let json_body = &restored;
-    render_answer(context, &restored, json_body, summary)
+    render_answer(context, &restored, &restored, summary)
 }

@@ -14,7 +14,7 @@ use etcdsnap_engine::{
 };
 use serde::{Serialize, Serializer};
 
-use super::report::{print_keys_with_missing_lease, render_answer, summarize_restore};
+use super::report::{print_orphaned_keys, render_answer, summarize_restore};
 use crate::{
     args::{self, Format},
     context::Context,
@@ -58,9 +58,9 @@ pub fn restore_from_manifests(
     let mut options = Options::default();
     options.restore = restore_options;
     options.manifests = args.manifest.iter().chain(&args.plan_from).cloned().collect();
-    options.given = manifest_overrides_from_args(args);
-    if let Some(parent_of_all_data_dirs) = &args.all_members {
-        options.root = Some(parent_of_all_data_dirs.clone());
+    options.given = overrides_from_args(args);
+    if let Some(root) = &args.all_members {
+        options.root = Some(root.clone());
         options.wal_root.clone_from(&args.wal_dir);
     }
 
@@ -73,17 +73,17 @@ pub fn restore_from_manifests(
     options.restore.plan.owner = args.owner.or_else(|| owner_from_systemd_units(context, &cluster));
     let started = Instant::now();
     let result = restore_nodes::restore(&args.path, &options, &context.ui)
-        .inspect_err(print_keys_with_missing_lease)?;
+        .inspect_err(print_orphaned_keys)?;
 
     let next_steps = render_remaining_steps(&result);
     let summary = summarize_restore(&result.restored, started, next_steps);
     render_answer(context, &result.restored, &result, summary)
 }
 
+/// Verifies the input, and returns the steps that restore it on each node. Nothing is written.
 fn print_plan(context: &Context, args: &args::Restore, options: &Options) -> Result<Answer> {
     let VerifiedPlan { restored, nodes, .. } =
-        restore_nodes::plan(&args.path, options, &context.ui)
-            .inspect_err(print_keys_with_missing_lease)?;
+        restore_nodes::plan(&args.path, options, &context.ui).inspect_err(print_orphaned_keys)?;
     context.print_wal_replay_notes(&restored.state);
 
     let command = command_for_each_node(&nodes, options.restore.plan.contents.revision);
@@ -97,6 +97,9 @@ fn print_plan(context: &Context, args: &args::Restore, options: &Options) -> Res
     }))
 }
 
+/// Returns the user that the systemd units run etcd as, who must own the new data dirs. Returns
+/// `None` unless this process runs as root, and warns if that user is unknown or the units
+/// disagree.
 pub fn owner_from_systemd_units(context: &Context, cluster: &Nodes) -> Option<Owner> {
     let user = cluster.nodes.first()?.user.as_ref()?;
     let may_change_owner = nix::unistd::geteuid().is_root();
@@ -118,9 +121,10 @@ pub fn owner_from_systemd_units(context: &Context, cluster: &Nodes) -> Option<Ow
     owner.ok()
 }
 
-pub fn unit_or_manifest_path_on_node(cluster: &Nodes) -> String {
-    let Some(Node { manifest: local_copy, installed: service_config_on_node, .. }) =
-        cluster.nodes.first()
+/// Returns the path that the first node's manifest or systemd unit has on the node itself, where
+/// the file that was read may be a copy. The default is kubeadm's path.
+pub fn manifest_path_on_node(cluster: &Nodes) -> String {
+    let Some(Node { manifest: local_copy, installed: installed_path, .. }) = cluster.nodes.first()
     else {
         return KUBEADM_MANIFEST_PATH.to_owned();
     };
@@ -131,12 +135,13 @@ pub fn unit_or_manifest_path_on_node(cluster: &Nodes) -> String {
         return format!("/lib/systemd/system/{packaged_unit_name}");
     }
 
-    match service_config_on_node {
+    match installed_path {
         Some(path) => path.display().to_string(),
         None => KUBEADM_MANIFEST_PATH.to_owned(),
     }
 }
 
+/// Formats the steps that switch the nodes to the new data dirs, and those that undo the restore.
 pub fn render_remaining_steps(result: &RestoredNodes) -> String {
     let cluster = &result.nodes;
     let mut text = String::new();
@@ -158,7 +163,8 @@ pub fn render_remaining_steps(result: &RestoredNodes) -> String {
     text
 }
 
-fn manifest_overrides_from_args(args: &args::Restore) -> Given {
+/// Returns the flags that take precedence over the settings in the manifests.
+fn overrides_from_args(args: &args::Restore) -> Given {
     let membership = &args.membership;
     let mut overrides = Given::default();
     overrides.name.clone_from(&membership.name);
@@ -176,7 +182,7 @@ fn manifest_overrides_from_args(args: &args::Restore) -> Given {
 
 /// Returns this command line, changed so that it restores the node on which it runs.
 fn command_for_each_node(cluster: &Nodes, revision: Option<i64>) -> String {
-    let manifest = unit_or_manifest_path_on_node(cluster);
+    let manifest = manifest_path_on_node(cluster);
     let mut flags =
         vec![("--manifest", &manifest), ("--initial-cluster", &cluster.initial_cluster)];
     // A relative or local time would select another revision on each node.
@@ -186,7 +192,7 @@ fn command_for_each_node(cluster: &Nodes, revision: Option<i64>) -> String {
 }
 
 impl PerNodePlan<'_> {
-    /// The step that writes the new data dirs, while etcd is still running.
+    /// Returns the step that writes the new data dirs while etcd is still running.
     fn first_step(&self, instruction: &str) -> Step {
         let mut step = Step::default();
         step.on = self.nodes.nodes.iter().map(|node| node.name.clone()).collect();
@@ -198,6 +204,7 @@ impl PerNodePlan<'_> {
         step
     }
 
+    /// Formats the plan. `instruction` is the beginning of the sentence of its first step.
     pub fn render(&self, instruction: &str) -> String {
         let cluster = self.nodes;
         // Only the node knows its mount points and drop-ins, so the later steps come from there.
@@ -205,8 +212,7 @@ impl PerNodePlan<'_> {
         "On each node, follow the remaining steps that step 1 printed there."
             .clone_into(&mut last_step.why);
         let steps =
-            [vec![self.first_step(instruction)], steps_to_stop_all_nodes(cluster), vec![last_step]]
-                .concat();
+            [vec![self.first_step(instruction)], stop_steps(cluster), vec![last_step]].concat();
 
         let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
         let manifests = render_manifests(cluster);
@@ -214,21 +220,20 @@ impl PerNodePlan<'_> {
     }
 }
 
-/// The steps have no kind, but they begin by stopping each node once.
-fn steps_to_stop_all_nodes(cluster: &Nodes) -> Vec<Step> {
-    let steps_with_stops_first = &cluster.next;
-
-    let mut stop_steps = Vec::new();
+/// Returns the steps that stop etcd on all nodes. A step has no kind to filter by, but the list
+/// begins with steps that stop each node exactly once.
+fn stop_steps(cluster: &Nodes) -> Vec<Step> {
+    let mut steps = Vec::new();
     let mut running_node_count = cluster.nodes.len();
-    for step @ Step { on: target_nodes, .. } in steps_with_stops_first {
+    for step @ Step { on: target_nodes, .. } in &cluster.next {
         let is_past_last_stop = target_nodes.len() > running_node_count;
         if is_past_last_stop {
             break;
         }
         running_node_count -= target_nodes.len();
-        stop_steps.push(step.clone());
+        steps.push(step.clone());
     }
-    stop_steps
+    steps
 }
 
 /// Formats the warnings about each node's manifest. A new manifest that no step installs is only
@@ -270,10 +275,11 @@ fn render_manifest_changes(node: &Node) -> String {
     text
 }
 
+/// Returns the warnings about a node: settings that a flag overrides, problems in its manifest, and
+/// a data dir that is on a separate disk.
 fn manifest_warnings(node: &Node) -> Vec<String> {
     let mut warnings = Vec::new();
-    let settings_overridden_by_flags = &node.overruled;
-    for Change { what: setting, before, after: requested_value } in settings_overridden_by_flags {
+    for Change { what: setting, before, after: requested_value } in &node.overruled {
         let manifest_value = before.as_deref().unwrap_or_default();
         let warning = format!(
             "the restore uses {requested_value} for {setting} as requested, but the manifest still specifies {manifest_value}. Check the addresses and certificates in the manifest"
@@ -282,8 +288,7 @@ fn manifest_warnings(node: &Node) -> Vec<String> {
     }
     warnings.extend(node.warnings.iter().map(|warning| escape(warning)));
 
-    let is_restored_outside_data_disk = node.leaves_mount;
-    if is_restored_outside_data_disk {
+    if node.leaves_mount {
         let old_data_dir = escape(&node.old_data_dir.display().to_string());
         let warning = format!(
             "{old_data_dir} is on a separate disk, and the steps below copy the new data dir to that disk. Make sure that the disk has room for both the old and the new data"

@@ -15,7 +15,8 @@ use crate::{
     input,
 };
 
-/// Reads the input if it must find the revision of a time.
+/// Converts the arguments to the options of the job. For `--at` and `--before`, this reads the
+/// input to find the revision.
 pub fn options_from_args(
     context: &Context,
     args: &args::Restore,
@@ -37,7 +38,7 @@ pub fn options_from_args(
 }
 
 fn cluster_options_from_args(args: &args::Restore) -> Result<ClusterOptions> {
-    let mut contents = restore_contents_from_args(&args.parts)?;
+    let mut contents = contents_from_args(&args.parts)?;
     contents.keep_revision = args.bump_revision == Some(0);
     Ok(ClusterOptions {
         initial_cluster: args.membership.initial_cluster().to_owned(),
@@ -50,6 +51,7 @@ fn cluster_options_from_args(args: &args::Restore) -> Result<ClusterOptions> {
     })
 }
 
+/// Returns where the data dirs go. For one member, the default is `NAME.etcd`, as in etcdutl.
 fn target_dirs_from_args(args: &args::Restore) -> Target {
     if let Some(root) = &args.all_members {
         return Target::All { root: root.clone(), wal_root: args.wal_dir.clone() };
@@ -64,7 +66,8 @@ fn target_dirs_from_args(args: &args::Restore) -> Target {
     }
 }
 
-pub fn restore_contents_from_args(args: &args::RestoreContents) -> Result<Contents> {
+/// Converts the arguments that select and adjust the restored data, which `recover` also has.
+pub fn contents_from_args(args: &args::RestoreContents) -> Result<Contents> {
     let mut contents = Contents::default();
     contents.revision = args.rev;
     contents.orphans = args.orphan_leases.map(|orphans| match orphans {
@@ -83,12 +86,12 @@ pub fn restore_contents_from_args(args: &args::RestoreContents) -> Result<Conten
     contents.cancel_downgrade = args.cancel_downgrade;
     contents.disable_auth = args.disable_auth;
     contents.allow_redacted = args.allow_redacted;
-    let target_etcd_version = args.for_etcd;
-    contents.for_etcd = target_etcd_version;
+    contents.for_etcd = args.for_etcd;
     Ok(contents)
 }
 
-/// The cause of an empty prefix is probably an unset shell variable.
+/// Converts the values of `flag` to bytes. An empty prefix is refused, because it probably comes
+/// from an unset shell variable.
 fn parse_key_prefixes(flag: &str, values: &[OsString]) -> Result<Vec<Vec<u8>>> {
     let mut prefixes = Vec::new();
     for value in values {

@@ -24,6 +24,8 @@ use crate::{
     output::{self, Judgement, Table, Tone, Verdict, command_line, escape, finding_line, wrapped},
 };
 
+/// Formats the result of a restore in the requested format. `-w json` prints `json_body`, and the
+/// default format prints `summary`.
 pub fn render_answer(
     context: &Context,
     restored: &Restored,
@@ -36,8 +38,7 @@ pub fn render_answer(
     }
 
     let exit = if restored.is_suspect { Exit::Damage } else { Exit::Success };
-    let fields_per_member =
-        new_data_dirs(restored).iter().map(|member| member_fields(restored, member));
+    let fields_per_member = restored.restored.iter().map(|member| member_fields(restored, member));
     let text = match context.global.format {
         Format::Json => output::json(json_body)?,
         Format::Fields => fields_per_member.map(|fields| output::fields(&fields)).collect(),
@@ -47,20 +48,21 @@ pub fn render_answer(
     Ok(Answer::new(text, exit))
 }
 
+/// Prints the warnings that the default format includes in the answer itself.
 fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
     render_omitted_v2_keys(&restored.v2).lines().for_each(|line| context.warn(line));
-    findings_not_yet_on_stderr(restored)
-        .for_each(|finding| context.warn(&output::finding(finding)));
-    render_hint_to_keep_old_members(restored).lines().for_each(|line| context.warn(line));
+    unreported_findings(restored).for_each(|finding| context.warn(&output::finding(finding)));
+    render_old_members_hint(restored).lines().for_each(|line| context.warn(line));
 }
 
+/// Returns the verdict of a restore that began at `started`, and the first facts about it.
 pub fn summarize_restore(
     restored: &Restored,
     started: Instant,
     next_steps: String,
 ) -> Summary<'static> {
     let title = if restored.dry_run { "WOULD BE RESTORED" } else { "RESTORED" };
-    let destination = match new_data_dirs(restored).len() {
+    let destination = match restored.restored.len() {
         1 => "a new data dir".to_owned(),
         count => format!("{count} new data dirs"),
     };
@@ -84,21 +86,21 @@ pub fn summarize_restore(
     Summary { verdict, facts, next_steps, elapsed, ..Summary::default() }
 }
 
-/// The findings about the new cluster. Those about the input are on standard error already.
-fn findings_not_yet_on_stderr(restored: &Restored) -> impl Iterator<Item = &Finding> {
+/// Returns the findings that were not printed on stderr with the notes about the input. A torn WAL
+/// or a missing segment gets at most a note there, so those findings are always included.
+fn unreported_findings(restored: &Restored) -> impl Iterator<Item = &Finding> {
     let input_findings = restored.state.findings();
 
     restored.findings.iter().filter(move |finding| {
-        let got_at_most_a_note_while_reading =
-            matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
-        let was_printed_while_reading =
-            input_findings.contains(finding) && !got_at_most_a_note_while_reading;
-        !was_printed_while_reading
+        let was_at_most_noted = matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
+        let was_reported = input_findings.contains(finding) && !was_at_most_noted;
+        !was_reported
     })
 }
 
-/// The user must choose what happens to these keys.
-pub fn print_keys_with_missing_lease(error: &Error) {
+/// If `error` refuses keys whose lease does not exist, lists those keys on stderr, because the user
+/// must choose what happens to them.
+pub fn print_orphaned_keys(error: &Error) {
     const MAX_PRINTED_KEYS: usize = 100;
 
     let Cause::Restore(RestoreError::Orphans { orphans }) = error.cause() else { return };
@@ -111,6 +113,7 @@ pub fn print_keys_with_missing_lease(error: &Error) {
     }
 }
 
+/// Builds the answer in the default format, by adding the details of the restore to `summary`.
 fn judge(restored: &Restored, mut summary: Summary<'_>) -> Judgement {
     summary.facts.extend(describe_new_data_dirs(restored, summary.elapsed));
 
@@ -118,13 +121,11 @@ fn judge(restored: &Restored, mut summary: Summary<'_>) -> Judgement {
     details += &render_removed_counts(restored);
     details += &render_omitted_v2_keys(&restored.v2);
 
-    for finding in
-        findings_not_yet_on_stderr(restored).filter(|finding| should_show_finding(finding))
-    {
+    for finding in unreported_findings(restored).filter(|finding| should_show_finding(finding)) {
         let message = output::with_hints_and_code(&output::plain_message(finding), finding.code);
         details += &finding_line(&format!("{}: {message}", finding.severity));
     }
-    details += &render_hint_to_keep_old_members(restored);
+    details += &render_old_members_hint(restored);
 
     let mut next = summary.next_steps;
     if restored.dry_run {
@@ -134,9 +135,10 @@ fn judge(restored: &Restored, mut summary: Summary<'_>) -> Judgement {
     Judgement { verdict: summary.verdict, causes: String::new(), details, next }
 }
 
+/// Formats how many records, keys, leases and alarms of the input are not in the new data dirs.
 fn render_removed_counts(restored: &Restored) -> String {
     let removed = &restored.removed;
-    // Alarms are no loss of data.
+    // "Left out" implies a loss of data, which the removal of alarms is not.
     let is_partial_restore = removed.keys > 0;
     let label = if is_partial_restore { "left out" } else { "removed" };
 
@@ -156,9 +158,10 @@ fn render_removed_counts(restored: &Restored) -> String {
     text
 }
 
+/// Returns the facts about the new data dirs: what was verified, their paths, and their size.
 fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec<Fact<'static>> {
-    let Restored { verified: description_of_checks, removed, .. } = restored;
-    let mut facts = vec![("verified", description_of_checks.clone())];
+    let Restored { verified, removed, .. } = restored;
+    let mut facts = vec![("verified", verified.clone())];
 
     // `render_removed_counts` reports the records of a partial restore.
     let is_partial_restore = removed.keys > 0;
@@ -168,7 +171,7 @@ fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec
         facts.push(("history", format!("removed {records} containing other key versions")));
     }
 
-    for DataDir { name, member_id, data_dir, .. } in new_data_dirs(restored) {
+    for DataDir { name, member_id, data_dir, .. } in &restored.restored {
         let id = if output::is_verbose() { format!(", ID {member_id}") } else { String::new() };
         facts.push(("data dir", escape(&format!("{} (member {name}{id})", data_dir.display()))));
     }
@@ -184,19 +187,21 @@ fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec
     facts
 }
 
-/// Every restore renews the leases, and there is nothing to do about it.
+/// Returns whether the answer shows `finding`. The note that leases are renewed needs `--verbose`,
+/// because every restore renews them and the user cannot change that.
 pub fn should_show_finding(finding: &Finding) -> bool {
     let is_lease_renewal_note = finding.code == Code::Leases && finding.severity == Severity::Note;
     output::is_verbose() || !is_lease_renewal_note
 }
 
-/// Uses numbers, because a lookup of the names can ask a directory server.
+/// Formats an owner as numeric IDs, because a lookup of the names may query a directory server.
 fn format_owner(owner: Owner) -> String {
     let suffix = if owner.uid == 0 { " (root)" } else { "" };
     format!("{}:{}{suffix}", owner.uid, owner.gid)
 }
 
-fn render_hint_to_keep_old_members(restored: &Restored) -> String {
+/// Formats the flags that would have kept the members of the backup, if the engine suggests them.
+fn render_old_members_hint(restored: &Restored) -> String {
     let Some(old_cluster) = &restored.old_cluster else { return String::new() };
 
     let flags = shell::line(["--all-members", "ROOT", "--initial-cluster", old_cluster]);
@@ -208,7 +213,8 @@ fn render_hint_to_keep_old_members(restored: &Restored) -> String {
     )
 }
 
-/// The real run prints these commands, so a dry run needs `--verbose` for them.
+/// Formats the commands that start etcd on the new data dirs. A dry run only shows them with
+/// `--verbose`, because the real run prints them.
 pub fn render_start_commands(members: &[DataDir], is_dry_run: bool) -> String {
     if members.is_empty() || (is_dry_run && !output::is_verbose()) {
         return String::new();
@@ -242,8 +248,4 @@ fn member_fields(restored: &Restored, member: &DataDir) -> [(&'static str, Strin
         ("Start", shell::line(start)),
         ("Owner", format_owner(restored.owner)),
     ]
-}
-
-pub fn new_data_dirs(restored: &Restored) -> &[DataDir] {
-    &restored.restored
 }
