@@ -11,15 +11,14 @@ use crate::{
     output::{self, Table},
 };
 
-/// Lists the leases, ascending by id.
+/// Lists the leases in ascending order of their IDs.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
-    let answered =
-        context.with_input_notes_printed(leases(&args.input.path, &reading, &context.ui)?);
-    let exit = say_findings(&answered.answer.findings);
-    let leases = &answered.answer.leases;
+    let result = context.with_input_notes_printed(leases(&args.input.path, &reading, &context.ui)?);
+    let exit = say_findings(&result.answer.findings);
+    let leases = &result.answer.leases;
     let text = match context.global.format {
-        Format::Simple => leases.iter().map(line).collect(),
+        Format::Simple => leases.iter().map(simple_line).collect(),
         Format::Fields => leases.iter().map(|lease| fields(lease) + "\n").collect(),
         Format::Table => {
             let mut table = Table::new(&["ID", "TTL", "REMAINING TTL", "KEYS"]);
@@ -30,13 +29,13 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
             });
             table.render()
         }
-        Format::Json => output::json(&answered)?,
+        Format::Json => output::json(&result)?,
     };
     Ok(Answer::new(text, exit))
 }
 
 /// Formats a lease like `etcdctl lease timetolive`.
-fn line(lease: &Lease) -> String {
+fn simple_line(lease: &Lease) -> String {
     let remaining = match lease.remaining_ttl {
         0 => String::new(),
         seconds => format!(", remaining({seconds}s)"),

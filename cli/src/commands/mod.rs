@@ -1,5 +1,5 @@
-//! One file for each subcommand, which converts arguments to an engine call and formats the answer. These files know
-//! no file formats.
+//! The subcommands. Each has its own module, which converts the arguments to a call of the engine
+//! and formats the answer. These modules do not parse etcd's files themselves.
 //!
 //! Start reading at [`run`](run()).
 
@@ -60,6 +60,7 @@ pub use run::run;
 
 use crate::context::{Context, say_findings};
 
+/// The error of a command that needs a server, in a build that cannot connect to one.
 #[cfg(not(feature = "live"))]
 const OFFLINE: &str =
     "this build of etcdsnap cannot connect to servers: rebuild with the `live` feature";

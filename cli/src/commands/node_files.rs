@@ -1,14 +1,15 @@
-//! What `save` and `convert` say about the certificate and configuration bundle.
+//! Reports on the *node files* that `save` and `convert` store next to a snapshot: a bundle of the
+//! node's certificates and configuration.
 
 use anyhow::Result;
 use etcdsnap_engine::{FlattenedError, jobs::save::Saved};
 
 use crate::output::escape;
 
-/// Fails the run if the snapshot has not got its node files.
+/// Fails if the bundle should have been saved with the snapshot, but could not be.
 pub(super) fn require_certificate_bundle_saved(saved: &Saved) -> Result<()> {
-    let Some(kept) = &saved.node_files else { return Ok(()) };
-    let Some(problem) = &kept.problem else { return Ok(()) };
+    let Some(bundle) = &saved.node_files else { return Ok(()) };
+    let Some(problem) = &bundle.problem else { return Ok(()) };
     let message = if saved.output.dry_run {
         format!("the certificates and configuration cannot be saved: {problem}")
     } else {
@@ -17,19 +18,19 @@ pub(super) fn require_certificate_bundle_saved(saved: &Saved) -> Result<()> {
             saved.output.path.display()
         )
     };
-    Err(FlattenedError::new(message, kept.fault).into())
+    Err(FlattenedError::new(message, bundle.fault).into())
 }
 
-/// Lists the files, and the digest of their tar.
+/// Formats the path, the files and the checksum of the bundle. The text is empty if there is none.
 pub(super) fn render_certificate_bundle(saved: &Saved) -> String {
-    let Some(kept) = saved.node_files.as_ref().filter(|kept| kept.problem.is_none()) else {
+    let Some(bundle) = saved.node_files.as_ref().filter(|bundle| bundle.problem.is_none()) else {
         return String::new();
     };
     let mut text = format!(
         "certificate and configuration bundle: {}\n",
-        escape(&kept.path.display().to_string())
+        escape(&bundle.path.display().to_string())
     );
-    text.extend(kept.files.iter().map(|path| format!("  {}\n", escape(path))));
-    text.extend(kept.sha256.map(|digest| format!("bundle checksum: {digest}\n")));
+    text.extend(bundle.files.iter().map(|path| format!("  {}\n", escape(path))));
+    text.extend(bundle.sha256.map(|digest| format!("bundle checksum: {digest}\n")));
     text
 }

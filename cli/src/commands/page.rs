@@ -36,11 +36,11 @@ pub fn run(context: &Context, args: &args::Page) -> Result<Answer> {
     Ok(Answer::new(text, if page.is_sound() { Exit::Success } else { Exit::Damage }))
 }
 
-/// Formats an element: its index, its key, and its other fields.
-fn shown(element: &Element, hex: bool) -> [String; 3] {
+/// Formats an element as its index, its key, and a description of its child page, bucket or value.
+fn element_cells(element: &Element, hex: bool) -> [String; 3] {
     let (mut key, value) =
         (shown_key(&element.key, hex), element.value.as_deref().unwrap_or_default());
-    let what = if let Some(child) = element.child {
+    let content = if let Some(child) = element.child {
         format!("page {child}")
     } else if let Some(root) = element.bucket_root {
         if root == PageId(0) {
@@ -50,16 +50,16 @@ fn shown(element: &Element, hex: bool) -> [String; 3] {
         }
     } else if let Some(record) = &element.record {
         key = shown_key(&element.key, true);
-        let what = if record.at.tombstone { "delete" } else { "put" };
+        let operation = if record.at.tombstone { "delete" } else { "put" };
         let user_key = shown_key(&record.key, hex);
-        format!("{} {what} {user_key}, value {} bytes", record.at.revision, record.value_bytes)
+        format!("{} {operation} {user_key}, value {} bytes", record.at.revision, record.value_bytes)
     } else {
-        const SHOWN: usize = 64;
-        let short = value.get(..SHOWN).unwrap_or(value);
-        let dots = if value.len() > SHOWN { "…" } else { "" };
-        format!("{} bytes: {}{dots}", value.len(), shown_key(short, hex))
+        const MAX_VALUE_BYTES: usize = 64;
+        let short = value.get(..MAX_VALUE_BYTES).unwrap_or(value);
+        let ellipsis = if value.len() > MAX_VALUE_BYTES { "…" } else { "" };
+        format!("{} bytes: {}{ellipsis}", value.len(), shown_key(short, hex))
     };
-    [element.index.to_string(), key, what]
+    [element.index.to_string(), key, content]
 }
 
 /// Returns the properties of the page as pairs of name and value.
@@ -86,6 +86,7 @@ fn facts(page: &PageContent) -> Vec<(&'static str, String)> {
             ),
         ),
     });
+
     if let Some(meta) = &page.meta {
         let freelist = meta.freelist.map_or_else(|| "not stored".to_owned(), |id| id.to_string());
         facts.extend([
@@ -106,51 +107,54 @@ fn facts(page: &PageContent) -> Vec<(&'static str, String)> {
 }
 
 fn simple(page: &PageContent, hex: bool) -> String {
-    let facts = facts(page).into_iter().map(|(what, value)| format!("{what:<13} {value}\n"));
+    let facts = facts(page).into_iter().map(|(label, value)| format!("{label:<13} {value}\n"));
     let mut text: String = facts.collect();
     if !page.elements.is_empty() {
         text += if page.is_unused() { "\nold elements\n" } else { "\nelements\n" };
     }
     for element in &page.elements {
-        let [index, key, value] = shown(element, hex);
+        let [index, key, value] = element_cells(element, hex);
         text += &format!("{index:>5}  {key}  {value}\n");
     }
-    text + "\n" + &dump(page)
+    text + "\n" + &hex_dump(page)
 }
 
 fn table(page: &PageContent, hex: bool) -> String {
-    let mut about = Table::new(&["WHAT", "VALUE"]).left_aligned();
-    for (what, value) in facts(page) {
-        about.row(vec![what.to_owned(), value]);
+    let mut properties = Table::new(&["WHAT", "VALUE"]).left_aligned();
+    for (label, value) in facts(page) {
+        properties.row(vec![label.to_owned(), value]);
     }
     let mut elements = Table::new(&["INDEX", "KEY", "VALUE"]).left_aligned();
-    page.elements.iter().for_each(|element| elements.row(shown(element, hex).to_vec()));
-    about.render() + &elements.render() + &dump(page)
+    page.elements.iter().for_each(|element| elements.row(element_cells(element, hex).to_vec()));
+    properties.render() + &elements.render() + &hex_dump(page)
 }
 
 fn fields(page: &PageContent, hex: bool) -> String {
     let element = |element| {
-        let [index, key, value] = shown(element, hex);
+        let [index, key, value] = element_cells(element, hex);
         let (key, value) = (format!("\"{key}\""), format!("\"{value}\""));
         output::fields(&[("Index", index), ("Key", key), ("Value", value)])
     };
     output::fields(&facts(page)) + &page.elements.iter().map(element).collect::<String>()
 }
 
-/// Formats a hex dump like `hexdump -C`: offset in the file, bytes and characters. Repeated lines are printed once.
-fn dump(page: &PageContent) -> String {
-    /// Number of bytes per line.
-    const DUMPED: usize = 16;
-    let lines: Vec<&[u8]> = page.bytes.chunks(DUMPED).collect();
+/// Formats a hex dump like `hexdump -C`: offset in the file, bytes and characters. Repeated lines
+/// are printed once.
+fn hex_dump(page: &PageContent) -> String {
+    const BYTES_PER_LINE: usize = 16;
+    let lines: Vec<&[u8]> = page.bytes.chunks(BYTES_PER_LINE).collect();
     let mut text = String::new();
     for (number, line) in lines.iter().enumerate() {
-        let is_like =
-            |before| number.checked_sub(before).and_then(|at| lines.get(at)) == Some(line);
-        if is_like(1) {
-            text += if is_like(2) { "" } else { "*\n" };
+        let repeats = |distance| {
+            number.checked_sub(distance).and_then(|index| lines.get(index)) == Some(line)
+        };
+        if repeats(1) {
+            // One asterisk stands for the whole run of equal lines.
+            text += if repeats(2) { "" } else { "*\n" };
             continue;
         }
-        let offset = page.offset + (number * DUMPED) as u64;
+
+        let offset = page.offset + (number * BYTES_PER_LINE) as u64;
         let hex: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
         let printable = |byte: &u8| match byte {
             b' '..=b'~' => char::from(*byte),

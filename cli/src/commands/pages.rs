@@ -11,27 +11,28 @@ use crate::{
     output::{self, LongText, Piece, Table, escape, shown_key},
 };
 
-/// The header of bbolt's list.
+/// The header that `bbolt pages` prints.
 const BBOLT_HEADER: &str = "ID       TYPE       ITEMS  OVRFLW\n======== ========== ====== ======\n";
 const HEADERS: [&str; 6] = ["ID", "TYPE", "BUCKET", "ITEMS", "OVERFLOW", "HEADER SAYS"];
 
-/// Prints the list.
+/// Lists the pages, and reports those that are damaged or missing.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
     let reading = input::options(context, &Reading::default())?;
     let format = context.global.format;
     let render = |page: Page| match format {
         Format::Json => Piece::json(&page),
         Format::Table => Piece::Row(cells(&page)),
-        Format::Simple => Piece::text(line(&page)),
+        Format::Simple => Piece::text(bbolt_line(&page)),
         Format::Fields => Piece::text(""),
     };
-    let begin = |file: &FilePages| match format {
+    let new_sink = |file: &FilePages| match format {
         Format::Json => LongText::list(file, "pages"),
         Format::Table => LongText::table(Table::new(&HEADERS)),
         Format::Simple => LongText::after(BBOLT_HEADER),
         Format::Fields => LongText::after(fields(file)),
     };
-    let answered = pages(&args.path, &reading, &context.ui, render, begin)?;
+
+    let answered = pages(&args.path, &reading, &context.ui, render, new_sink)?;
     let answer = context.with_input_notes_printed(answered).answer;
     say_damage(context, &answer.head);
     if let Some(tail) = answer.head.missing_tail {
@@ -48,16 +49,18 @@ pub fn exit_of(file: &FilePages) -> Exit {
     if file.is_whole() { Exit::Success } else { Exit::Damage }
 }
 
-/// Reports pages that cannot be read. If the file has no readable tree, explains what the list shows instead.
+/// Reports pages that cannot be read. If the file has no readable tree, explains what the list
+/// shows instead.
 pub fn say_damage(context: &Context, file: &FilePages) {
-    const SAID: usize = 20;
-    for problem in file.problems.iter().take(SAID) {
+    const MAX_LISTED: usize = 20;
+    for problem in file.problems.iter().take(MAX_LISTED) {
         context.warn(&format!("damage: {}", escape(&problem.message)));
     }
-    let more = file.problems.len().saturating_sub(SAID) as u64 + file.more_problems;
+    let more = file.problems.len().saturating_sub(MAX_LISTED) as u64 + file.more_problems;
     if more > 0 {
         context.warn(&format!("damage: {more} more; `etcdsnap check` lists them"));
     }
+
     if file.shared > 0 {
         context.warn(&format!(
             "damage: {} references to pages that are already in use; run `etcdsnap check` to list them",
@@ -72,7 +75,7 @@ pub fn say_damage(context: &Context, file: &FilePages) {
     }
 }
 
-/// Formats the name of a bucket.
+/// Formats the path of the bucket that a page belongs to.
 pub fn name(bucket: &WithinBucket) -> String {
     match bucket {
         WithinBucket::None | WithinBucket::Unknown => String::new(),
@@ -85,10 +88,10 @@ pub fn name(bucket: &WithinBucket) -> String {
     }
 }
 
-/// Formats a line of bbolt's list.
-fn line(page: &Page) -> String {
+/// Formats a page like `bbolt pages`.
+fn bbolt_line(page: &Page) -> String {
     let overflow = page.overflow.filter(|pages| *pages > 0);
-    let (items, overflow) = (text(page.items), text(overflow));
+    let (items, overflow) = (or_empty(page.items), or_empty(overflow));
     format!("{:<8} {:<10} {items:<6} {overflow:<6}\n", page.id.0, page.usage.word())
 }
 
@@ -97,13 +100,13 @@ fn cells(page: &Page) -> Vec<String> {
         page.id.to_string(),
         page.usage.word().to_owned(),
         name(&page.bucket),
-        text(page.items),
-        text(page.overflow),
-        text(page.flags),
+        or_empty(page.items),
+        or_empty(page.overflow),
+        or_empty(page.flags),
     ]
 }
 
-fn text(value: Option<impl ToString>) -> String {
+fn or_empty(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 

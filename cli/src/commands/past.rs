@@ -1,4 +1,7 @@
-//! What the commands with `--past` share: where a history begins, and the changes without a revision.
+//! Output that the commands with `--past` share.
+//!
+//! That flag adds changes from the WAL to the history. Such a change is *unproven* if its revision
+//! could not be determined.
 
 use std::io;
 
@@ -7,10 +10,10 @@ use etcdsnap_engine::jobs::{FromWal, HistoryCoverage, Sink, StateRead, WalPeriod
 use super::Context;
 use crate::output::{LongText, Piece, Spool, visible};
 
-/// Says that the history is compacted, unless the coverage of `state` has, and how to get older
-/// changes. `past` is the flag of that name.
+/// Says that the history is compacted, unless the coverage in `state` already reports that, and
+/// how to get older changes. `past` is the value of `--past`.
 pub fn say_compaction(context: &Context, state: &StateRead, compact_revision: i64, past: bool) {
-    const OLDER: &str = "older changes were discarded, except for the most recent change to each key that still existed at that revision";
+    const COMPACTION_EFFECT: &str = "older changes were discarded, except for the most recent change to each key that still existed at that revision";
     let has_searched_wal = state.coverage.as_ref().is_some_and(|it| it.entries.is_some());
     if has_searched_wal || compact_revision <= 0 {
         return;
@@ -18,7 +21,9 @@ pub fn say_compaction(context: &Context, state: &StateRead, compact_revision: i6
 
     let mut parts = Vec::new();
     if state.coverage.is_none() {
-        parts.push(format!("the history is compacted to revision {compact_revision}: {OLDER}"));
+        parts.push(format!(
+            "the history is compacted to revision {compact_revision}: {COMPACTION_EFFECT}"
+        ));
     }
     if past {
         parts.push("--past has no effect because no WAL was read".to_owned());
@@ -30,7 +35,7 @@ pub fn say_compaction(context: &Context, state: &StateRead, compact_revision: i6
     }
 }
 
-/// Says where the changes from the WAL could not be matched with the records of the db.
+/// Warns if the changes from the WAL could not be matched with the records of the db.
 pub fn say_conflicts(context: &Context, wal: Option<WalPeriod>) {
     let Some(wal) = wal else { return };
     if wal.contradicts_db {
@@ -47,11 +52,12 @@ pub fn branch(from_wal: &FromWal) -> Option<String> {
     Some(format!("{} branch{}", from_wal.branch?, nested.unwrap_or_default()))
 }
 
-/// Marks a change from the WAL that may not have happened, and names its user.
+/// Returns the suffixes for a change from the WAL: its [`outcome_marks`] and its [`user_mark`].
 pub fn marks(from_wal: Option<&FromWal>) -> String {
     outcome_marks(from_wal) + &user_mark(from_wal.and_then(|wal| wal.user.as_deref()))
 }
 
+/// Returns the suffixes that mark a change from the WAL that may not have happened.
 pub fn outcome_marks(from_wal: Option<&FromWal>) -> String {
     let Some(from_wal) = from_wal else { return String::new() };
     let mut marks = String::new();
@@ -64,17 +70,19 @@ pub fn outcome_marks(from_wal: Option<&FromWal>) -> String {
     marks
 }
 
+/// Returns the suffix that names the etcd user who made a change, if that is known.
 pub fn user_mark(user: Option<&str>) -> String {
     user.map(|user| format!(" (etcd user {})", visible(user.as_bytes()))).unwrap_or_default()
 }
 
-/// Formats a revision or a version, which is 0 if it is not proven.
+/// Formats a revision or a version. The value 0 means that it is not proven, and is shown as `?`.
 pub fn number(number: i64) -> String {
     if number == 0 { "?".to_owned() } else { number.to_string() }
 }
 
 /// A formatted change.
 pub enum Row {
+    /// A change in the main list.
     Listed(Piece),
     /// The JSON of a change without a proven revision.
     Unproven(String),
@@ -90,10 +98,11 @@ impl Row {
     }
 }
 
-/// Collects the changes of an answer. In JSON, those without a revision follow in a list of their own.
+/// Collects the changes of an answer. In JSON, those without a revision follow in a list of their
+/// own.
 pub struct Rows {
     text: LongText,
-    /// It is held back, because the last line of a log gets a further field.
+    /// The latest row. It is held back, because the last line of JSON gets the `coverage` field.
     last_listed: Option<Piece>,
     unproven: Vec<String>,
 }
@@ -105,7 +114,7 @@ impl Rows {
 
     /// Ends the answer with `tail`, which in JSON is an object with the remaining fields.
     pub fn finish(mut self, tail: String) -> io::Result<Spool> {
-        self.release_last_listed()?;
+        self.flush_last_listed()?;
         let tail = if self.unproven.is_empty() { tail } else { self.with_unproven(&tail) };
         self.text.finish(&tail, true)
     }
@@ -127,7 +136,7 @@ impl Rows {
             let coverage = serde_json::to_string(&[coverage])?;
             *line = with_field(&String::from_utf8_lossy(line), "coverage", &coverage).into_bytes();
         }
-        self.release_last_listed()?;
+        self.flush_last_listed()?;
         self.text.finish("", false)
     }
 
@@ -135,7 +144,7 @@ impl Rows {
         with_field(object, "unproven", &format!("[{}]", self.unproven.join(",")))
     }
 
-    fn release_last_listed(&mut self) -> io::Result<()> {
+    fn flush_last_listed(&mut self) -> io::Result<()> {
         self.last_listed.take().map_or(Ok(()), |piece| self.text.push(piece))
     }
 }
@@ -144,7 +153,7 @@ impl Sink<Row> for Rows {
     fn push(&mut self, row: Row) -> io::Result<()> {
         match row {
             Row::Listed(piece) => {
-                self.release_last_listed()?;
+                self.flush_last_listed()?;
                 self.last_listed = Some(piece);
             }
             Row::Unproven(json) => self.unproven.push(json),
@@ -153,8 +162,9 @@ impl Sink<Row> for Rows {
     }
 }
 
+/// Appends a field to the text of a JSON `object`. `json` is the serialised value of the field.
 fn with_field(object: &str, name: &str, json: &str) -> String {
-    let open = object.trim_end().strip_suffix('}').unwrap_or("{");
-    let comma = if open == "{" { "" } else { "," };
-    format!("{open}{comma}\"{name}\":{json}}}\n")
+    let unclosed = object.trim_end().strip_suffix('}').unwrap_or("{");
+    let comma = if unclosed == "{" { "" } else { "," };
+    format!("{unclosed}{comma}\"{name}\":{json}}}\n")
 }

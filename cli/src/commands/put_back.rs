@@ -22,6 +22,7 @@ use crate::{
     suggest::Next,
 };
 
+/// The outcome for each key, and the totals. This is the answer of `-w json`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Summary<'s> {
@@ -36,7 +37,8 @@ struct Summary<'s> {
     quota_warning: Option<String>,
 }
 
-/// Puts the keys back, and lists them, also if it fails on the way. The exit code is 1 if it skipped one.
+/// Writes the keys to `target` and lists them, even if an error interrupts the work. The exit code
+/// is 1 if a key was skipped.
 pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
@@ -58,19 +60,21 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     (options.overwrite, options.detach_leases, options.dry_run) =
         (args.overwrite, args.detach_leases, args.dry_run);
     options.quota_bytes = args.quota_backend_bytes;
-    let lost = deletion::Lost {
+
+    let missing_keys = deletion::Lost {
         context,
         path: &args.path,
         which: &options.which,
         reading: &options.reading,
     };
     let answered = context.with_input_notes_printed(
-        take(&args.path, &options, &context.ui).inspect_err(|error| lost.after_error(error))?,
+        take(&args.path, &options, &context.ui)
+            .inspect_err(|error| missing_keys.after_error(error))?,
     );
     let taken = &answered.answer;
     if taken.is_empty() {
         ensure!(!is_dump, "{}: the dump contains no such key. Check --prefix", args.path.display());
-        lost.after_nothing(&answered.state);
+        missing_keys.after_nothing(&answered.state);
         bail!(
             "{}: no such key was found. Check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
             args.path.display()
@@ -84,9 +88,10 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
             "warning: the beginning of the WAL is missing. Keys last written before the first remaining entry are omitted",
         );
     }
+
     let (mut keys, mut quota_warning) = (Vec::new(), None);
     let warn = &mut |doubt: QuotaDoubt| {
-        let next = match doubt {
+        let advice = match doubt {
             QuotaDoubt::SizeUnknown => {
                 "if authentication is enabled, the user may need the root role"
             }
@@ -94,17 +99,18 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
                 "specify the server's quota with --quota-backend-bytes. If the db exceeds the quota, etcd rejects writes from all clients"
             }
         };
-        say(&format!("warning: {doubt}; {next}"));
+        say(&format!("warning: {doubt}; {advice}"));
         quota_warning = Some(doubt.to_string());
     };
-    let ended = taken
+    let result = taken
         .put_back_with_warning(target, &options, &context.ui, warn, &mut |done| keys.push(done));
-    let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
+
+    let count = |outcome| keys.iter().filter(|done| outcome_and_reason(done).0 == outcome).count();
     let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
-    if ended.is_ok() && !is_dump && keys.iter().all(|done| done.outcome == Outcome::Equal) {
+    if result.is_ok() && !is_dump && keys.iter().all(|done| done.outcome == Outcome::Equal) {
         context.warn("note: the server already contains all of these keys; choose an earlier point in time with --before, --rev or --to");
     }
-    let exit = match ended {
+    let exit = match result {
         Ok(()) if skipped > 0 => Exit::Damage,
         Ok(()) => Exit::Success,
         Err(error) if keys.is_empty() => return Err(error.into()),
@@ -119,6 +125,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
             Exit::Failure
         }
     };
+
     let summary = Summary {
         dry_run: args.dry_run,
         revision: taken.revision,
@@ -132,7 +139,8 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     Ok(Answer::new(render(context.global.format, &summary, &answered.state)?, exit))
 }
 
-/// Names the way through the API server, if the keys hold objects.
+/// Fails if the keys hold Kubernetes objects, which should be submitted through the API server. If
+/// possible, the error includes the `kubectl` pipeline that does so.
 fn refuse_objects(
     context: &Context,
     args: &args::PutBack,
@@ -141,39 +149,44 @@ fn refuse_objects(
 ) -> Result<()> {
     let Err(refusal) = taken.require_no_objects() else { return Ok(()) };
     // `kubectl apply` would keep the fields that a bad change has added.
-    let (verb, other) = match args.overwrite {
+    let (verb, alternative) = match args.overwrite {
         true => ("replace", "`kubectl create` for deleted objects"),
         false => ("create", "`kubectl replace` for existing objects"),
     };
     let message = format!(
-        "nothing was written: {}. Submit the objects through the API server, which validates them and allocates their addresses. Use {other}. To write directly to etcd anyway, pass --bypass-api-server",
+        "nothing was written: {}. Submit the objects through the API server, which validates them and allocates their addresses. Use {alternative}. To write directly to etcd anyway, pass --bypass-api-server",
         refusal.cause()
     );
     let Some(objects) = deletion::object_words(taken, args.overwrite).filter(|_| !is_dump) else {
         anyhow::bail!(message)
     };
-    let mut line: Vec<OsString> = vec![
+
+    let mut arguments: Vec<OsString> = vec![
         "etcdsnap".into(),
         "kube".into(),
         if taken.revision.is_some() { "get" } else { "deleted" }.into(),
     ];
-    line.push(shell::operand(&args.path).into_owned());
-    line.extend(objects);
-    let moment = [
+    arguments.push(shell::operand(&args.path).into_owned());
+    arguments.extend(objects);
+    let moment_flags = [
         ("--rev", args.rev.map(|revision| revision.to_string())),
         ("--at", args.at.at.map(|at| at.time.to_string())),
         ("--before", args.at.before.map(|at| at.time.to_string())),
         ("--to", taken.revision.and(args.reading.until.to).map(|to| to.to_string())),
     ];
-    line.extend(
-        moment.into_iter().filter_map(|(flag, value)| Some([flag.into(), value?.into()])).flatten(),
+    arguments.extend(
+        moment_flags
+            .into_iter()
+            .filter_map(|(flag, value)| Some([flag.into(), value?.into()]))
+            .flatten(),
     );
-    line.extend(deletion::opening(context, args.reading.wal_dir.as_deref()));
-    Err(Next { message, command: format!("{} | kubectl {verb} -f -", shell::line(line)) }.into())
+    arguments.extend(deletion::opening(context, args.reading.wal_dir.as_deref()));
+    Err(Next { message, command: format!("{} | kubectl {verb} -f -", shell::line(arguments)) }
+        .into())
 }
 
-/// What became of a key, and why.
-fn words(done: &Done) -> (&'static str, &'static str) {
+/// Returns a word for what happened to a key, and the reason, which may be empty.
+fn outcome_and_reason(done: &Done) -> (&'static str, &'static str) {
     let detached = if done.detached { "without its lease" } else { "" };
     match done.outcome {
         Outcome::Created => ("created", detached),
@@ -200,8 +213,9 @@ fn words(done: &Done) -> (&'static str, &'static str) {
 
 fn render(format: Format, summary: &Summary<'_>, state: &StateRead) -> Result<String> {
     let Summary { created, replaced, kept, skipped, .. } = summary;
-    let rows = summary.keys.iter().map(|done| (words(done), shown_key(&done.key.0, false)));
-    let end = format!(
+    let rows =
+        summary.keys.iter().map(|done| (outcome_and_reason(done), shown_key(&done.key.0, false)));
+    let totals = format!(
         "{created} created, {replaced} replaced, {kept} kept, {skipped} skipped\n{}",
         if summary.dry_run { DRY_RUN } else { "" }
     );
@@ -214,8 +228,8 @@ fn render(format: Format, summary: &Summary<'_>, state: &StateRead) -> Result<St
                 ("Kept", kept),
                 ("Skipped", skipped),
             ];
-            let keys = rows.map(|((word, _), key)| {
-                output::fields(&[("Key", format!("\"{key}\"")), ("Outcome", word.to_owned())])
+            let keys = rows.map(|((outcome, _), key)| {
+                output::fields(&[("Key", format!("\"{key}\"")), ("Outcome", outcome.to_owned())])
             });
             String::from_iter(keys)
                 + &output::fields(&counts.map(|(name, count)| (name, count.to_string())))
@@ -224,17 +238,17 @@ fn render(format: Format, summary: &Summary<'_>, state: &StateRead) -> Result<St
             let mut table = Table::new(&["OUTCOME", "KEY", "NOTE"])
                 .left_aligned()
                 .with_essential_columns(&["KEY", "NOTE"]);
-            rows.for_each(|((word, why), key)| {
-                table.row(vec![word.to_owned(), key, why.to_owned()])
+            rows.for_each(|((outcome, reason), key)| {
+                table.row(vec![outcome.to_owned(), key, reason.to_owned()])
             });
-            table.render() + &end
+            table.render() + &totals
         }
         Format::Simple => {
-            let lines = rows.map(|((word, why), key)| match why {
-                "" => format!("{word} {key}\n"),
-                why => format!("{word} {key} ({why})\n"),
+            let lines = rows.map(|((outcome, reason), key)| match reason {
+                "" => format!("{outcome} {key}\n"),
+                reason => format!("{outcome} {key} ({reason})\n"),
             });
-            String::from_iter(lines) + &end
+            String::from_iter(lines) + &totals
         }
     })
 }

@@ -15,17 +15,18 @@ use crate::{
     output::{self, Table, escape},
 };
 
-/// Maximum number of findings of each kind, and of page ranges, to print. JSON has all of them.
-const SHOWN: usize = 5;
+/// The maximum number of findings of each kind, and of page ranges, to print. JSON has all of them.
+const MAX_LISTED: usize = 5;
 
-/// Writes the copy.
+/// Writes the redacted copy, and says whether it has the same findings as the original.
 pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
     let mut options = Options::default();
     (options.access, options.unpacking) = (input::access(context)?, context.unpacking.clone());
-    options.keys = keys(args)?;
+    options.keys = key_treatment(args)?;
     options.dry_run = args.dry_run;
+
     let redacted = redact(&args.path, &args.out, &options, &context.ui)?;
-    say(context, args, &redacted);
+    say_caveats(context, args, &redacted);
     context.warn_if_file_replaced(&redacted.output);
     let exit = if redacted.damaged { Exit::Damage } else { Exit::Success };
     let text = match context.global.format {
@@ -37,7 +38,8 @@ pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
     Ok(Answer::new(text, exit))
 }
 
-fn keys(args: &args::Redact) -> Result<Keys> {
+/// Decides whether key names are kept, or replaced using the user's seed or a random one.
+fn key_treatment(args: &args::Redact) -> Result<Keys> {
     Ok(match &args.seed {
         _ if !args.redact_keys => Keys::Keep,
         Some(seed) => Keys::Replace(KeyMap::new(seed.as_bytes())),
@@ -49,7 +51,7 @@ fn keys(args: &args::Redact) -> Result<Keys> {
 }
 
 /// Prints what users should know before they share the copy.
-fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
+fn say_caveats(context: &Context, args: &args::Redact, redacted: &Redacted) {
     if !args.redact_keys {
         context.warn(
             "note: the copy contains the original key names, which may be sensitive. Pass --redact-keys to replace them",
@@ -60,27 +62,28 @@ fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
     }
     if redacted.blanked_pages > 0 {
         let ranges =
-            redacted.blanked.iter().take(SHOWN).map(|range| match range.end - range.start {
+            redacted.blanked.iter().take(MAX_LISTED).map(|range| match range.end - range.start {
                 1 => range.start.to_string(),
                 _ => format!("{} to {}", range.start, range.end - 1),
             });
-        let more = if redacted.blanked.len() > SHOWN { ", …" } else { "" };
+        let more = if redacted.blanked.len() > MAX_LISTED { ", …" } else { "" };
         context.warn(&format!(
             "note: blanked {} that could not be parsed: {}{more}",
             counted(redacted.blanked_pages, "page", "pages"),
             ranges.collect::<Vec<_>>().join(", ")
         ));
     }
+
     let differences = [
         (&redacted.lost, "does not reproduce a problem found in the original"),
         (&redacted.gained, "has an additional finding"),
     ];
-    for (findings, how) in differences {
-        for finding in findings.iter().take(SHOWN) {
-            context.warn(&format!("warning: the copy {how}: {}", output::finding(finding)));
+    for (findings, difference) in differences {
+        for finding in findings.iter().take(MAX_LISTED) {
+            context.warn(&format!("warning: the copy {difference}: {}", output::finding(finding)));
         }
-        if let Some(more @ 1..) = findings.len().checked_sub(SHOWN) {
-            context.warn(&format!("warning: the copy {how}: and {more} more"));
+        if let Some(more @ 1..) = findings.len().checked_sub(MAX_LISTED) {
+            context.warn(&format!("warning: the copy {difference}: and {more} more"));
         }
     }
 }
@@ -89,7 +92,7 @@ fn simple(redacted: &Redacted) -> String {
     if redacted.output.dry_run {
         return output::render_planned_files(&redacted.planned) + DRY_RUN;
     }
-    let findings = match (redacted.findings.len(), redacted.same_findings) {
+    let comparison = match (redacted.findings.len(), redacted.same_findings) {
         (0, Some(true)) if redacted.damaged => {
             "The copy has a wrong SHA-256 checksum, like the original".to_owned()
         }
@@ -101,7 +104,7 @@ fn simple(redacted: &Redacted) -> String {
         _ => "The copy and the original have different findings".to_owned(),
     };
     format!(
-        "wrote {} ({}); the values were redacted and the key names were {}\n{findings}.\n",
+        "wrote {} ({}); the values were redacted and the key names were {}\n{comparison}.\n",
         escape(&redacted.output.path.display().to_string()),
         output::size(redacted.bytes),
         redacted.keys

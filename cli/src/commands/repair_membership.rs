@@ -1,4 +1,4 @@
-//! `repair-membership`: writes a data dir whose db lists the members that raft has.
+//! `repair-membership`: writes a data dir in which the member list of the db matches raft's.
 
 use anyhow::Result;
 use etcdsnap_engine::jobs::repair_membership::{Change, Options, Repaired, repair_membership};
@@ -17,6 +17,7 @@ pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
     options.reading = input::options(context, &args.reading)?;
     options.dry_run = args.dry_run;
     let repaired = repair_membership(&args.path, &args.out, &options, &context.ui)?;
+
     let changes = repaired.changes.iter().map(|change| (change.member().to_string(), change));
     Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&repaired)?,
@@ -32,14 +33,14 @@ pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
             .collect(),
         Format::Simple => {
             let changes: String = changes
-                .map(|(id, change)| format!("member {id} {}\n", sentence(*change)))
+                .map(|(id, change)| format!("member {id} {}\n", describe_change(*change)))
                 .collect();
-            changes + &ending(&repaired)
+            changes + &closing_line(&repaired)
         }
     }))
 }
 
-fn sentence(change: Change) -> &'static str {
+fn describe_change(change: Change) -> &'static str {
     match change {
         Change::Votes(_) => {
             "was a learner in the db, but is a voting member in the raft configuration"
@@ -51,7 +52,7 @@ fn sentence(change: Change) -> &'static str {
     }
 }
 
-fn ending(repaired: &Repaired) -> String {
+fn closing_line(repaired: &Repaired) -> String {
     if repaired.changes.is_empty() {
         "the member list in the db already matches the raft membership; nothing was written\n"
             .to_owned()

@@ -38,7 +38,7 @@ use crate::{
     task,
 };
 
-/// Reads all inputs, writes the page next to its target, and renames it.
+/// Reads all inputs, and writes the report to a file or a stream.
 pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     let (paths, reading) = (&args.input.paths, &args.input.reading);
     if paths.len() > 1 && (reading.wal_dir.is_some() || reading.until.to.is_some()) {
@@ -47,19 +47,32 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
             paths.len()
         ));
     }
-    let keys = args.encryption_config.as_deref();
-    let sources: Vec<&Path> =
-        paths.iter().map(PathBuf::as_path).chain(reading.wal_dir.as_deref()).chain(keys).collect();
+
+    let encryption_config = args.encryption_config.as_deref();
+    let sources: Vec<&Path> = paths
+        .iter()
+        .map(PathBuf::as_path)
+        .chain(reading.wal_dir.as_deref())
+        .chain(encryption_config)
+        .collect();
     let target = target(context, &sources, &args.out, OutputKind::Report)?;
     let stream = if args.dry_run { None } else { target.open(&|| context.ui.interrupted())? };
+
     let options = input::options(context, reading)?;
-    let report =
-        html::read(paths, &options, keys, now()?, &context.ui, &Spoken(Request::of_process()))?;
+    let report = html::read(
+        paths,
+        &options,
+        encryption_config,
+        now()?,
+        &context.ui,
+        &ReportWords(Request::of_process()),
+    )?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);
     let exit = if report.is_sound() { Exit::Success } else { Exit::Damage };
-    let on = target.file().map(Filesystem::of);
-    let space = Space::of(on.iter().map(|on| (on, page.len() as u64)));
+
+    let filesystem = target.file().map(Filesystem::of);
+    let space = Space::of(filesystem.iter().map(|it| (it, page.len() as u64)));
     space.iter().try_for_each(Space::check)?;
     match stream {
         _ if target.is_standard_output() => return Ok(Answer::new(page, exit)),
@@ -67,11 +80,13 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
             stream.write_all(page.as_bytes()).map_err(IoError::at("write", &args.out))?;
         }
         None if args.dry_run => {}
-        None => write(context, &target, page.as_bytes())?,
+        None => write_atomically(context, &target, page.as_bytes())?,
     }
+
     name_replaced(context, &target, args.dry_run);
-    let made = Made { report: &report, bytes: page.len() as u64, replaced: target.replaces() };
-    Ok(Answer::new(render(context.global.format, args, &made, &space)?, exit))
+    let written =
+        WrittenPage { report: &report, bytes: page.len() as u64, replaced: target.replaces() };
+    Ok(Answer::new(render(context.global.format, args, &written, &space)?, exit))
 }
 
 /// Returns the current time, or the one in `SOURCE_DATE_EPOCH` for reproducible output.
@@ -86,7 +101,8 @@ fn now() -> Result<SystemTime> {
     }
 }
 
-fn write(context: &Context, target: &Target, page: &[u8]) -> Result<()> {
+/// Writes the page to a temporary file next to `target`, syncs it, and renames it.
+fn write_atomically(context: &Context, target: &Target, page: &[u8]) -> Result<()> {
     context.ui.step(Step::Create, target.given());
     let stage = Stage::of(target)?;
     context.ui.step(Step::Write, stage.path());
@@ -97,10 +113,11 @@ fn write(context: &Context, target: &Target, page: &[u8]) -> Result<()> {
     Ok(stage.commit()?)
 }
 
-/// Prints errors about inputs that cannot be read. The page contains them too.
-struct Spoken(Request);
+/// Words the errors and commands in the page, based on the user's command line. It also prints the
+/// errors about inputs that cannot be read.
+struct ReportWords(Request);
 
-impl Words for Spoken {
+impl Words for ReportWords {
     fn sentence(&self, error: &Error) -> String {
         engine_sentence(error)
     }
@@ -120,7 +137,7 @@ impl Words for Spoken {
 }
 
 /// A page that was written, or would be written.
-struct Made<'r> {
+struct WrittenPage<'r> {
     report: &'r Report<Section>,
     bytes: u64,
     replaced: bool,
@@ -139,26 +156,31 @@ struct Json<'a> {
     planned: Planned,
 }
 
-fn render(format: Format, args: &args::Report, made: &Made<'_>, space: &[Space]) -> Result<String> {
-    let &Made { report, bytes, replaced } = made;
+fn render(
+    format: Format,
+    args: &args::Report,
+    written: &WrittenPage<'_>,
+    space: &[Space],
+) -> Result<String> {
+    let &WrittenPage { report, bytes, replaced } = written;
     let (dry_run, path) = (args.dry_run, args.out.display().to_string());
     let planned = Planned::new(vec![(args.out.clone(), bytes)], space.to_vec());
     match format {
         Format::Simple if dry_run => Ok(output::render_planned_files(&planned) + DRY_RUN),
-        Format::Simple => Ok(report.parts.iter().map(|part| simple(part, &path)).collect()),
+        Format::Simple => Ok(report.parts.iter().map(|part| verdict_line(part, &path)).collect()),
         Format::Json => output::json(&Json { dry_run, path, replaced, bytes, report, planned }),
-        Format::Fields => Ok(output::fields(&fields(made, &path))),
-        Format::Table => Ok(Table::of_fields(fields(made, &path)).render()),
+        Format::Fields => Ok(output::fields(&fields(written, &path))),
+        Format::Table => Ok(Table::of_fields(fields(written, &path)).render()),
     }
 }
 
-fn fields(made: &Made<'_>, path: &str) -> Vec<(&'static str, String)> {
+fn fields(written: &WrittenPage<'_>, path: &str) -> Vec<(&'static str, String)> {
     let mut fields = vec![
         ("Path", output::escape(path)),
-        ("Size", made.bytes.to_string()),
-        ("Sound", made.report.is_sound().to_string()),
+        ("Size", written.bytes.to_string()),
+        ("Sound", written.report.is_sound().to_string()),
     ];
-    match made.report.parts.as_slice() {
+    match written.report.parts.as_slice() {
         [Part { read: Ok(read), .. }] => {
             fields
                 .extend([("Findings", read.findings.to_string()), ("SHA256", read.sha256.clone())]);
@@ -168,7 +190,7 @@ fn fields(made: &Made<'_>, path: &str) -> Vec<(&'static str, String)> {
     fields
 }
 
-fn simple(part: &Part<Section>, out: &str) -> String {
+fn verdict_line(part: &Part<Section>, out: &str) -> String {
     let verdict = match &part.read {
         Err(_) => "NOT READ".to_owned(),
         Ok(read) if read.sound => "OK".to_owned(),

@@ -25,21 +25,25 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     if arguments.command.is_on_node() {
         host_guard::before_examining_node();
     }
+
     let unpacking = input::unpacking(&arguments.global, &ui)?;
     output::set_verbose(arguments.global.verbose);
     if arguments.command.has_verdict() && arguments.global.format == Format::Simple {
         output::hold_notices();
     }
     output::spool_with(unpacking.clone());
+
     let mut context = Context::new(arguments.global, ui, unpacking);
     context.salvage = arguments.command.reads_damaged_input();
     context.skip_hash_check = arguments.command.skips_hash_check();
     note.iter().for_each(|note| context.warn(note));
+
     let writes_in_clear = arguments.command.writes_in_clear();
-    // Its exit codes are those of grep.
+    // `find` has grep's exit codes, in which 1 means that nothing matched.
     let is_search = matches!(arguments.command, Command::Find(_));
-    let mut answer = answer(&context, arguments.command, &arguments.connection)?;
+    let mut answer = dispatch(&context, arguments.command, &arguments.connection)?;
     context.ui.complete();
+
     if writes_in_clear && context.unpacking.has_plaintext() {
         context.warn("note: the input is encrypted, and the output is not");
     }
@@ -54,7 +58,8 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     Ok(answer)
 }
 
-fn answer(context: &Context, command: Command, connection: &Connection) -> Result<Answer> {
+/// Calls the module that implements `command`. The commands that work on this node come first.
+fn dispatch(context: &Context, command: Command, connection: &Connection) -> Result<Answer> {
     match command {
         #[cfg(feature = "live")]
         Command::Node(command) => node::run(context, connection, &command),
@@ -74,7 +79,8 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         }
         #[cfg(not(feature = "live"))]
         _ if command.is_on_node() => anyhow::bail!(super::OFFLINE),
-        // Without an endpoint, only etcdctl's spelling asks a server: `save backup.db` may have lost its second path.
+        // Without an endpoint, only etcdctl's spelling `snapshot save` contacts a server, because
+        // the user may simply have forgotten the second path of `save backup.db`.
         Command::Save(args) => {
             save::run(context, &args, connection.is_given().then_some(connection))
         }
@@ -129,7 +135,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Salvage(args) => salvage::run(context, &args),
         #[cfg(feature = "serve")]
         Command::Serve(args) => super::serve::run(context, &args),
-        Command::Kube(question) => kube::run(context, &question),
+        Command::Kube(command) => kube::run(context, &command),
         Command::Bench(args) => bench::run(context, &args, connection),
         Command::Explain(args) => explain::run(context, &args),
         Command::Demo { keep } => demo::run(context, keep.as_deref()),

@@ -1,4 +1,4 @@
-//! `salvage`: saves the readable data of a damaged db into a new data dir.
+//! `salvage`: saves the readable data of a damaged db into a new data dir or db file.
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
@@ -24,8 +24,8 @@ use crate::{
     request::Request,
 };
 
-/// Maximum number of items of each kind that `--verbose` prints. JSON has all of them.
-const SHOWN: usize = 20;
+/// The maximum number of items of each kind that `--verbose` prints. JSON has all of them.
+const LISTED_IF_VERBOSE: usize = 20;
 
 /// Saves the readable data, and prints what is lost.
 pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
@@ -34,23 +34,26 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
     (options.no_wal, options.wal_dir) = (args.no_wal, args.source_wal_dir.clone());
     (options.commit, options.include_freed) = (args.which.commit.into(), args.include_freed);
     options.dry_run = args.dry_run;
-    let answer = salvage(&args.path, &destination(args)?, &options, &context.ui)?;
-    context.warn_if_file_replaced(&answer.output);
+
+    let salvaged = salvage(&args.path, &destination(args)?, &options, &context.ui)?;
+    context.warn_if_file_replaced(&salvaged.output);
     if context.global.format != Format::Simple {
-        let warnings = answer.findings.iter().filter(|it| it.severity == Severity::Warning);
+        let warnings = salvaged.findings.iter().filter(|it| it.severity == Severity::Warning);
         warnings.for_each(|finding| context.warn(&output::finding(finding)));
     }
-    let exit = if answer.whole { Exit::Success } else { Exit::Damage };
+
+    let exit = if salvaged.whole { Exit::Success } else { Exit::Damage };
     let text = match context.global.format {
-        Format::Json => output::json(&answer)?,
-        Format::Simple => return Ok(Answer::judging(judge(args, &answer), exit)),
-        Format::Fields => output::fields(&rows(&answer)),
-        Format::Table => Table::of_fields(rows(&answer)).render(),
+        Format::Json => output::json(&salvaged)?,
+        Format::Simple => return Ok(Answer::judging(judge(args, &salvaged), exit)),
+        Format::Fields => output::fields(&fields(&salvaged)),
+        Format::Table => Table::of_fields(fields(&salvaged)).render(),
     };
     Ok(Answer::new(text, exit))
 }
 
-/// Creates a db file if the name ends in `.db`, and otherwise a data dir.
+/// Chooses a db file as the output if its name ends in `.db`, and data dirs otherwise. Refuses the
+/// flags that do not apply to a db file.
 fn destination(args: &args::Salvage) -> Result<Destination> {
     let (path, owner) = (args.output.clone(), args.owner);
     if has_packed_extension(&path) && !path.is_dir() {
@@ -59,8 +62,9 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
             path.display()
         ));
     }
+
     if path.extension().is_some_and(|extension| extension == "db") {
-        let given = [
+        let data_dir_flags = [
             ("--all-members", args.all_members),
             ("--wal-dir", args.wal_dir.is_some()),
             ("--clear-alarms", args.clear_alarms),
@@ -70,7 +74,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
             ("--bump-revision", args.bump_revision.is_some_and(|bump| bump > 0)),
             ("--mark-compacted", args.mark_compacted),
         ];
-        if let Some((flag, _)) = given.into_iter().find(|(_, given)| *given) {
+        if let Some((flag, _)) = data_dir_flags.into_iter().find(|(_, is_given)| *is_given) {
             return Err(anyhow!(
                 "{flag} applies to a data dir, but {} is a db file",
                 path.display()
@@ -78,6 +82,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
         }
         return Ok(Destination::Db { path, owner });
     }
+
     let membership = &args.membership;
     let target = if args.all_members {
         Target::All { root: path, wal_root: args.wal_dir.clone() }
@@ -89,6 +94,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
             wal_dir: args.wal_dir.clone(),
         }
     };
+
     let mut options = restore::Options::default();
     membership.initial_cluster().clone_into(&mut options.initial_cluster);
     membership.initial_cluster_token().clone_into(&mut options.initial_cluster_token);
@@ -104,34 +110,35 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
     Ok(Destination::DataDirs(Box::new(options)))
 }
 
-fn rows(answer: &Salvaged) -> Vec<(&'static str, String)> {
-    let Salvaged { report, keys, .. } = answer;
+fn fields(salvaged: &Salvaged) -> Vec<(&'static str, String)> {
+    let Salvaged { report, keys, .. } = salvaged;
     let pages: u64 = report.pages.lost.iter().map(|lost| lost.count).sum();
     vec![
-        ("Output", escape(&answer.output.path.display().to_string())),
-        ("Whole", answer.whole.to_string()),
-        ("Revision", answer.revision.to_string()),
-        ("Compact revision", answer.compact_revision.to_string()),
+        ("Output", escape(&salvaged.output.path.display().to_string())),
+        ("Whole", salvaged.whole.to_string()),
+        ("Revision", salvaged.revision.to_string()),
+        ("Compact revision", salvaged.compact_revision.to_string()),
         ("Keys", keys.live.to_string()),
         ("Keys doubtful", keys.doubtful.to_string()),
         ("Records from the tree", report.records.tree.to_string()),
         ("Records from loose pages", report.records.found.to_string()),
-        ("Records damaged", answer.damaged_records.len().to_string()),
+        ("Records damaged", salvaged.damaged_records.len().to_string()),
         ("Records lost", report.records.lost.to_string()),
         ("Pages lost", pages.to_string()),
-        ("Entries replayed", answer.wal.entries_replayed.to_string()),
+        ("Entries replayed", salvaged.wal.entries_replayed.to_string()),
     ]
 }
 
-fn verdict(answer: &Salvaged) -> Verdict {
-    let (word, tone, what) = match (answer.whole, answer.is_all_there()) {
+/// Returns the first line of the answer, which says how complete the salvaged data is.
+fn verdict(salvaged: &Salvaged) -> Verdict {
+    let (title, tone, qualifier) = match (salvaged.whole, salvaged.is_all_there()) {
         (true, _) => ("SALVAGED", Tone::Good, "and nothing is lost"),
         (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "with the same damage as the source"),
-        _ if answer.wal.replaces_db => {
+        _ if salvaged.wal.replaces_db => {
             ("SALVAGED", Tone::Uneasy, "from a damaged db and its complete WAL")
         }
-        _ if answer.wal.records_supplied > 0
-            && answer.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
+        _ if salvaged.wal.records_supplied > 0
+            && salvaged.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
         {
             (
                 "SALVAGED",
@@ -141,40 +148,42 @@ fn verdict(answer: &Salvaged) -> Verdict {
         }
         (false, false) => ("PARTLY SALVAGED", Tone::Bad, "but some data is lost or unverified"),
     };
-    let would = if answer.output.dry_run { "WOULD BE " } else { "" };
-    let keys = counted(answer.keys.live, "key", "keys");
-    Verdict::new(&format!("{would}{word}"), tone, &format!("{keys}, {what}"))
+    let would = if salvaged.output.dry_run { "WOULD BE " } else { "" };
+    let keys = counted(salvaged.keys.live, "key", "keys");
+    Verdict::new(&format!("{would}{title}"), tone, &format!("{keys}, {qualifier}"))
 }
 
-fn judge(args: &args::Salvage, answer: &Salvaged) -> Judgement {
-    let Salvaged { keys, report, .. } = answer;
+/// Builds the answer in the default format: the facts, the losses, the findings and the next steps.
+fn judge(args: &args::Salvage, salvaged: &Salvaged) -> Judgement {
+    let Salvaged { keys, report, .. } = salvaged;
     let mut facts = vec![
-        ("output", escape(&answer.output.path.display().to_string())),
-        ("revision", answer.revision.to_string()),
+        ("output", escape(&salvaged.output.path.display().to_string())),
+        ("revision", salvaged.revision.to_string()),
     ];
     if keys.doubtful > 0 || output::is_verbose() {
-        facts.push(("unverified", unverified_keys(answer)));
+        facts.push(("unverified", unverified_keys(salvaged)));
     }
-    let cluster_id = answer.cluster_id.filter(|_| output::is_verbose());
+    let cluster_id = salvaged.cluster_id.filter(|_| output::is_verbose());
     facts.extend(cluster_id.map(|id| ("cluster", format!("{id}, with new member IDs"))));
-    facts.extend(sources(answer));
+    facts.extend(describe_sources(salvaged));
     let mut text = output::fact_lines(&facts);
-    if !report.source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
+
+    if !report.source.tree.is_newest() && !salvaged.is_all_there() && !salvaged.wal.replaces_db {
         text += &finding_line(
             "warning: the latest changes to authentication, leases and members may also be missing",
         );
     }
-    text += &losses(answer);
-    let damaged = answer
+    text += &render_losses(salvaged);
+    let damaged = salvaged
         .damaged_records
         .iter()
-        .map(|one| output::with_hints_and_code(&one.message, one.code));
-    text += &list(
+        .map(|entry| output::with_hints_and_code(&entry.message, entry.code));
+    text += &render_list(
         "damaged records that were copied unchanged (`etcdsnap verify` will also report them in the output file):",
         damaged,
-        answer.damaged_records.len() as u64,
+        salvaged.damaged_records.len() as u64,
     );
-    if answer.freed_may_help {
+    if salvaged.freed_may_help {
         text += &finding_line(
             "note: free pages may still contain the missing records; pass --include-freed to use them",
         );
@@ -185,54 +194,57 @@ fn judge(args: &args::Salvage, answer: &Salvaged) -> Judgement {
             "note: the history may have gaps, so it is marked as compacted to revision {revision}"
         ));
     }
-    let doubtful = answer
+
+    let doubtful = salvaged
         .doubtful
         .iter()
-        .map(|one| format!("{}  {} ({})", visible(&one.key.0), one.revision, one.doubt));
+        .map(|entry| format!("{}  {} ({})", visible(&entry.key.0), entry.revision, entry.doubt));
     if output::is_verbose() {
-        text += &list("unverified keys:", doubtful, keys.doubtful);
+        text += &render_list("unverified keys:", doubtful, keys.doubtful);
     }
-    let missing = answer.possibly_missing.iter().map(|key| visible(&key.0));
+    let missing = salvaged.possibly_missing.iter().map(|key| visible(&key.0));
     let title = "keys that the WAL puts, but that may be missing:";
-    text += &list(title, missing, answer.possibly_missing.len() as u64);
+    text += &render_list(title, missing, salvaged.possibly_missing.len() as u64);
+
     let (notes, problems): (Vec<_>, Vec<_>) =
-        other_findings(answer).into_iter().partition(|it| it.severity == Severity::Note);
+        other_findings(salvaged).into_iter().partition(|it| it.severity == Severity::Note);
     let (main, others) = output::main_findings(&problems);
     for line in main.into_iter().chain(&notes).map(output::finding).chain(others) {
         text += &finding_line(&line);
     }
-    let has_only_copied_damage = !answer.whole && answer.is_all_there();
+    let has_only_copied_damage = !salvaged.whole && salvaged.is_all_there();
     if has_only_copied_damage && args.path.is_dir() && args.source_wal_dir.is_none() {
         let doctor = Request::new("doctor", [&args.path]).to_string();
         text += &output::command_line("To see whether the WAL can repair this, run: ", &doctor);
     }
-    text += &old_members_and_space(answer);
+    text += &old_members_and_space(salvaged);
 
-    let dry_run = if answer.output.dry_run { DRY_RUN } else { "" };
-    let next = render_start_commands(&answer.restored, answer.output.dry_run) + dry_run;
-    Judgement { verdict: verdict(answer), causes: String::new(), details: text, next }
+    let dry_run = if salvaged.output.dry_run { DRY_RUN } else { "" };
+    let next = render_start_commands(&salvaged.restored, salvaged.output.dry_run) + dry_run;
+    Judgement { verdict: verdict(salvaged), causes: String::new(), details: text, next }
 }
 
 /// Counts the unverified keys, and names the first unless `--verbose` lists them below.
-fn unverified_keys(answer: &Salvaged) -> String {
-    let count = counted(answer.keys.doubtful, "key", "keys");
+fn unverified_keys(salvaged: &Salvaged) -> String {
+    let count = counted(salvaged.keys.doubtful, "key", "keys");
     if output::is_verbose() {
         return count;
     }
-    let names = Vec::from_iter(answer.doubtful.iter().take(LISTED).map(|one| visible(&one.key.0)));
-    let more = if answer.keys.doubtful > names.len() as u64 { " …" } else { "" };
+    let names =
+        Vec::from_iter(salvaged.doubtful.iter().take(LISTED).map(|entry| visible(&entry.key.0)));
+    let more = if salvaged.keys.doubtful > names.len() as u64 { " …" } else { "" };
     format!("{count} ({}{more}). --verbose gives the reasons", names.join(" "))
 }
 
 /// Describes where the data was found.
-fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
-    let Salvaged { report, wal, .. } = answer;
+fn describe_sources(salvaged: &Salvaged) -> Vec<Fact<'static>> {
+    let Salvaged { report, wal, .. } = salvaged;
     let (source, records) = (&report.source, report.records);
     let mut facts = Vec::new();
     if !source.tree.is_newest() || output::is_verbose() {
         facts.push(("read from", source.tree.to_string()));
     }
-    let older_tree = source.older_tree.filter(|_| !answer.whole || output::is_verbose());
+    let older_tree = source.older_tree.filter(|_| !salvaged.whole || output::is_verbose());
     facts.extend(older_tree.map(|older| ("gaps", format!("filled from {older}"))));
     if output::is_verbose() {
         let counts = format!(
@@ -244,6 +256,7 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     if source.sizing != Sizing::Meta {
         facts.push(("page size", format!("{} ({})", source.page_size, source.sizing.as_str())));
     }
+
     let buckets = report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree);
     let (lost, found): (Vec<_>, Vec<_>) = buckets.partition(|it| it.from == BucketFrom::Lost);
     if !lost.is_empty() {
@@ -255,12 +268,13 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
         let records = counted(bucket.records, "record", "records");
         facts.push(("bucket", format!("{name} has {records} ({from})")));
     }
+
     if wal.records_supplied > 0 {
         let records = counted(wal.records_supplied, "record", "records");
         facts.push(("WAL", format!("supplied {records} missing from the db")));
     }
     let applied = match (&wal.not_applied, wal.after_index) {
-        (Some(why), _) => Some(format!("NOT APPLIED: {}", escape(why))),
+        (Some(reason), _) => Some(format!("NOT APPLIED: {}", escape(reason))),
         _ if wal.replaces_db => {
             Some("used to rebuild all of the data, because the db is missing records".to_owned())
         }
@@ -275,33 +289,37 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
 }
 
 /// Describes which parts of the source could not be read.
-fn losses(answer: &Salvaged) -> String {
-    if answer.whole {
+fn render_losses(salvaged: &Salvaged) -> String {
+    if salvaged.whole {
         return String::new();
     }
-    let report = &answer.report;
+
+    let report = &salvaged.report;
     let (pages, keys) = (&report.pages, &report.keys);
-    let mut text = list("", pages.lost.iter().map(lost_pages), pages.lost.len() as u64);
+    let mut text =
+        render_list("", pages.lost.iter().map(describe_lost_pages), pages.lost.len() as u64);
     let misnamed = pages.misnamed.iter().map(|page| {
         format!(
             "page {} has page number {} in its header, but was used because its keys match its position in the tree",
             page.page, page.names
         )
     });
-    text += &list("", misnamed, pages.misnamed.len() as u64);
+    text += &render_list("", misnamed, pages.misnamed.len() as u64);
     if report.source.metas < 2 {
         text += &format!("  only {} of the 2 meta pages can be used\n", report.source.metas);
     }
     if pages.unknown > 0 && !report.keys_are_whole() {
         text += &format!("  {} with unknown contents\n", counted(pages.unknown, "page", "pages"));
     }
-    text += &list("", keys.lost_records.iter().map(lost_record), report.records.lost);
-    text += &list("", keys.holes.iter().map(ToString::to_string), keys.hole_count);
-    let title = if answer.wal.replaces_db { "lost in the db" } else { "lost" };
+    text +=
+        &render_list("", keys.lost_records.iter().map(describe_lost_record), report.records.lost);
+    text += &render_list("", keys.holes.iter().map(ToString::to_string), keys.hole_count);
+
+    let title = if salvaged.wal.replaces_db { "lost in the db" } else { "lost" };
     if text.is_empty() { text } else { format!("{title}:\n{text}") }
 }
 
-fn lost_pages(lost: &LostPages) -> String {
+fn describe_lost_pages(lost: &LostPages) -> String {
     let last = lost.first.0.saturating_add(lost.count - 1);
     let pages = match lost.count {
         1 => format!("page {last}"),
@@ -314,7 +332,7 @@ fn lost_pages(lost: &LostPages) -> String {
     format!("{pages}{bucket}: {}", lost.why)
 }
 
-fn lost_record(lost: &LostRecord) -> String {
+fn describe_lost_record(lost: &LostRecord) -> String {
     let unknown = |what: &str| format!("unknown {what}");
     let revision = lost.revision.map(|revision| format!("revision {revision}"));
     let key = lost.key.as_ref().map(|key| format!("key {}", visible(&key.0)));
@@ -323,9 +341,10 @@ fn lost_record(lost: &LostRecord) -> String {
     format!("page {} element {}: {revision}, {key}", lost.page, lost.index)
 }
 
-/// Formats the first lines below `title`, and how many more there are. Returns an empty text if there are none.
-fn list(title: &str, lines: impl Iterator<Item = String>, count: u64) -> String {
-    let shown = if output::is_verbose() { SHOWN } else { LISTED };
+/// Formats the first of `count` lines below `title`, and says how many more there are. Returns an
+/// empty text if there are none.
+fn render_list(title: &str, lines: impl Iterator<Item = String>, count: u64) -> String {
+    let shown = if output::is_verbose() { LISTED_IF_VERBOSE } else { LISTED };
     let lines: String = lines.take(shown).map(|line| wrapped("  ", &line)).collect();
     let title = if title.is_empty() || count == 0 { String::new() } else { wrapped("", title) };
     let more = match count.saturating_sub(shown as u64) {
@@ -336,29 +355,30 @@ fn list(title: &str, lines: impl Iterator<Item = String>, count: u64) -> String 
 }
 
 /// Returns the findings that are not already listed with their records.
-fn other_findings(answer: &Salvaged) -> Vec<Finding> {
-    let is_told = |finding: &&Finding| {
+fn other_findings(salvaged: &Salvaged) -> Vec<Finding> {
+    let is_listed = |finding: &&Finding| {
         finding.severity == Severity::Damage
             && matches!(finding.place, Place::Revision { .. })
-            && !answer.damaged_records.is_empty()
+            && !salvaged.damaged_records.is_empty()
     };
-    answer
+    salvaged
         .findings
         .iter()
-        .filter(|finding| !is_told(finding) && should_show_finding(finding))
+        .filter(|finding| !is_listed(finding) && should_show_finding(finding))
         .cloned()
         .collect()
 }
 
-fn old_members_and_space(answer: &Salvaged) -> String {
+/// Formats the flags that would keep the old members and, in a dry run, the disk space needed.
+fn old_members_and_space(salvaged: &Salvaged) -> String {
     let mut text = String::new();
-    if let Some(old) = &answer.old_cluster {
+    if let Some(old) = &salvaged.old_cluster {
         let flags = shell::line(["--all-members", "--initial-cluster", old]);
         text += "To keep the old members, run salvage with these flags:\n";
         text += &output::command_line("  ", &visible(flags.as_bytes()));
     }
-    if answer.output.dry_run {
-        text += &output::render_planned_space(&answer.planned);
+    if salvaged.output.dry_run {
+        text += &output::render_planned_space(&salvaged.planned);
     }
     text
 }

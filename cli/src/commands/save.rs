@@ -33,15 +33,18 @@ use crate::{
     secret,
 };
 
-/// What the metrics say about a run, also if it fails later.
+/// The results that go into the metrics. They are collected as the run proceeds, so that a later
+/// failure does not lose them.
 #[derive(Default)]
 struct SaveStatistics {
     saved: Option<Saved>,
+    /// The number of times that the revision goes backwards in the backup directory.
     revision_drops: Option<usize>,
-    /// The backups that count towards no `--keep` flag.
-    backups_outside_retention_rules: Option<usize>,
+    /// The number of backups that count towards no `--keep` flag.
+    uncounted_backups: Option<usize>,
 }
 
+/// One run of `save`.
 struct SaveCommand<'c> {
     context: &'c Context,
     args: &'c args::Save,
@@ -49,6 +52,7 @@ struct SaveCommand<'c> {
     started: Instant,
 }
 
+/// The JSON answer of a run with a retention policy.
 #[derive(Serialize)]
 struct SavedAndPruned<'p, T> {
     #[serde(flatten)]
@@ -56,7 +60,8 @@ struct SavedAndPruned<'p, T> {
     pruned: &'p Pruned,
 }
 
-/// Writes the snapshot and the metrics. Without an input, asks the server of `connection`.
+/// Writes the snapshot, and then the metrics, even if saving has failed. Without an input path, the
+/// snapshot comes from the server of `connection`.
 pub fn run(
     context: &Context,
     args: &args::Save,
@@ -98,16 +103,17 @@ pub fn run(
 impl SaveStatistics {
     fn record_pruning(&mut self, pruned: &Pruned) {
         self.revision_drops = Some(pruned.falls.len());
-        self.backups_outside_retention_rules = Some(pruned.uncounted().count());
+        self.uncounted_backups = Some(pruned.uncounted().count());
     }
 
     fn write_metrics(&self, mut metrics: Metrics, is_success: bool) -> Result<()> {
-        metrics.folder(self.revision_drops, self.backups_outside_retention_rules);
+        metrics.folder(self.revision_drops, self.uncounted_backups);
         Ok(metrics.finish_save(self.saved.as_ref(), is_success)?)
     }
 }
 
 impl SaveCommand<'_> {
+    /// Saves a snapshot of the input or of a running member, and applies the retention policy.
     fn save_and_prune(
         &mut self,
         connection: Option<&Connection>,
@@ -139,8 +145,7 @@ impl SaveCommand<'_> {
                 saved.state.entries_applied(),
                 saved.committed,
             ));
-            let json_body = &saved;
-            return self.prune_and_render_output(&options, &saved, json_body, wal_facts);
+            return self.prune_and_render(&options, &saved, &saved, wal_facts);
         }
 
         match connection {
@@ -150,7 +155,7 @@ impl SaveCommand<'_> {
             #[cfg(feature = "live")]
             Some(connection) => {
                 crate::live::save(context, args, connection, &options, |received, member_facts| {
-                    self.prune_and_render_output(&options, &received.saved, received, member_facts)
+                    self.prune_and_render(&options, &received.saved, received, member_facts)
                 })
             }
             _ => bail!(
@@ -159,22 +164,24 @@ impl SaveCommand<'_> {
         }
     }
 
-    fn prune_and_render_output(
+    /// Prunes the backup directory, and formats the answer. Nothing is pruned if the new backup
+    /// comes from an unhealthy member, or lacks the node files that were requested.
+    fn prune_and_render(
         &mut self,
         options: &Options,
         saved: &Saved,
         json_body: impl Serialize,
-        summary_lines_about_source: Vec<Fact<'_>>,
+        source_facts: Vec<Fact<'_>>,
     ) -> Result<Answer> {
         let context = self.context;
         self.statistics.saved = Some(saved.clone());
         let mut summary = summarize_snapshot(saved);
-        summary.facts.extend(summary_lines_about_source);
+        summary.facts.extend(source_facts);
         summary.elapsed = (!saved.output.dry_run).then(|| self.started.elapsed());
 
         if let Some(member_problem) = saved.suspect {
             let answer = render_answer(context, saved, output::json(&json_body)?, summary)?;
-            let exit = report_backup_of_unhealthy_member(saved, member_problem);
+            let exit = report_suspect_backup(saved, member_problem);
             return Ok(Answer { exit, ..answer });
         }
 
@@ -192,6 +199,8 @@ impl SaveCommand<'_> {
         render_answer(context, saved, json, summary)
     }
 
+    /// Removes the backups next to `saved` that no `--keep` flag retains. Returns `None` if there
+    /// is no such flag.
     fn apply_retention_policy(
         &mut self,
         save_options: &Options,
@@ -203,7 +212,7 @@ impl SaveCommand<'_> {
         options.policy = self.args.keep.policy();
 
         if options.policy.is_empty() {
-            self.check_backup_dir_for_revision_drops(saved, &options);
+            self.check_revision_drops(saved, &options);
             return Ok(None);
         }
 
@@ -217,18 +226,15 @@ impl SaveCommand<'_> {
         Ok(Some(pruned))
     }
 
-    fn check_backup_dir_for_revision_drops(
-        &mut self,
-        new_backup: &Saved,
-        options: &prune::Options,
-    ) {
+    /// Warns if the revision goes backwards between backups in the directory of `new_backup`.
+    fn check_revision_drops(&mut self, new_backup: &Saved, options: &prune::Options) {
         let saves_into_backup_dir = is_shelf(self.args.out());
-        // A job that does not prune may lack the right to list.
+        // Errors are ignored, because a job that does not prune may not be allowed to list files.
         if saves_into_backup_dir
-            && let Ok(drops_between_backups) = prune::falls_beside(new_backup, &options.reading)
+            && let Ok(drops) = prune::falls_beside(new_backup, &options.reading)
         {
-            warn_of_revision_drops(&drops_between_backups);
-            self.statistics.revision_drops = Some(drops_between_backups.len());
+            warn_of_revision_drops(&drops);
+            self.statistics.revision_drops = Some(drops.len());
         }
     }
 }
@@ -250,17 +256,21 @@ fn validate_retention_flags(args: &args::Save) -> Result<()> {
     Ok(())
 }
 
-fn report_backup_of_unhealthy_member(saved: &Saved, member_problem: Suspect) -> Exit {
+/// Reports that the backup comes from an unhealthy member, and returns the exit code.
+fn report_suspect_backup(saved: &Saved, member_problem: Suspect) -> Exit {
     say(&escape(&format!(
         "error: {} is {}, so it does not count as a backup and nothing was pruned. Back up a healthy member and run `etcdsnap doctor` on the affected member",
         saved.output.path.display(),
         member_problem.as_str()
     )));
 
-    // The shipped unit repeats only a run that could not do its work, and an election soon ends.
+    // The packaged systemd unit only retries after `Exit::Failure`. That helps with a passing
+    // problem, such as an election, but not with damage.
     if member_problem.is_damage() { Exit::Damage } else { Exit::Failure }
 }
 
+/// Warns about revision drops, about backups that no `--keep` flag counts, and about a new backup
+/// that another run has already replaced.
 fn print_pruning_warnings(context: &Context, saved: &Saved, pruned: &Pruned) {
     warn_of_revision_drops(&pruned.falls);
 
@@ -294,7 +304,7 @@ fn render_removed_backups(pruned: &Pruned) -> String {
     text + &format!("backups kept: {kept_count}\n")
 }
 
-/// Writes the same snapshot in another form.
+/// Runs `convert`, which writes the same snapshot with another compression or encryption.
 pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
     let mut options = convert::Options::default();
     options.reading = input::options(context, &Reading::default())?;
@@ -307,6 +317,8 @@ pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
     render_answer(context, &saved, output::json(&saved)?, summarize_snapshot(&saved))
 }
 
+/// Converts the flags for compression and encryption. With `--passphrase`, this may prompt the
+/// user.
 pub(super) fn compression_and_encryption(args: &args::Packing) -> Result<Packing> {
     let mut options = Packing::default();
     options.level = args.compress.map(Option::unwrap_or_default);
@@ -321,7 +333,8 @@ pub(super) fn compression_and_encryption(args: &args::Packing) -> Result<Packing
     Ok(options)
 }
 
-/// If the snapshot went to standard output, nothing else goes there.
+/// Prints the warnings about a saved snapshot, and formats the answer. The answer is empty if the
+/// snapshot itself went to stdout.
 pub(super) fn render_answer(
     context: &Context,
     saved: &Saved,
@@ -352,7 +365,8 @@ pub(super) fn render_answer(
 }
 
 fn print_save_warnings(context: &Context, saved: &Saved) {
-    // This note is the same for every backup of a cluster, so a nightly job would repeat it forever.
+    // This note is the same for every backup of a cluster, so a nightly job would repeat it
+    // forever.
     let mut findings = saved.findings.clone();
     findings.retain(|finding| finding.code != Code::KeyNotKept || output::is_verbose());
     context.print_input_warnings(&findings, &saved.state);
@@ -366,7 +380,7 @@ fn print_save_warnings(context: &Context, saved: &Saved) {
     context.warn_if_file_replaced(&saved.output);
 }
 
-/// The verdict equals etcdctl's line.
+/// Returns the verdict, which is the line that etcdctl prints, and the first facts.
 fn summarize_snapshot(saved: &Saved) -> Summary<'static> {
     let path = escape(&saved.output.path.display().to_string());
     let verb = if saved.output.dry_run { "would be saved" } else { "saved" };
@@ -377,6 +391,7 @@ fn summarize_snapshot(saved: &Saved) -> Summary<'static> {
     }
 }
 
+/// Builds the answer in the default format, by adding the details of the file to `summary`.
 fn judge(saved: &Saved, mut summary: Summary<'_>) -> Judgement {
     summary.facts.extend(describe_snapshot_file(saved, summary.elapsed));
 
@@ -393,6 +408,7 @@ fn judge(saved: &Saved, mut summary: Summary<'_>) -> Judgement {
     Judgement { verdict: summary.verdict, causes: String::new(), details, next }
 }
 
+/// Returns the facts about the written file: its size, its format and its checksums.
 fn describe_snapshot_file(saved: &Saved, elapsed: Option<Duration>) -> Vec<Fact<'static>> {
     let mut facts =
         vec![("size", format!("{} ({} bytes)", output::size(saved.bytes), saved.bytes))];
@@ -409,9 +425,10 @@ fn describe_snapshot_file(saved: &Saved, elapsed: Option<Duration>) -> Vec<Fact<
         *size += &describe_speed(snapshot_bytes, elapsed);
     }
 
-    let could_be_mistaken_for_file_checksum = saved.file_digest.is_some();
+    // Next to the checksum of the whole file, etcd's embedded one could be mistaken for it.
+    let has_file_checksum = saved.file_digest.is_some();
     if let Some(embedded_checksum) = saved.digest
-        && (output::is_verbose() || !could_be_mistaken_for_file_checksum)
+        && (output::is_verbose() || !has_file_checksum)
     {
         facts.push(("checksum", embedded_checksum.to_string()));
     }

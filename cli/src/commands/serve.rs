@@ -18,6 +18,8 @@ use crate::{
     serve::{AccessLog, Admits, Listen, Running, Settings, Tls},
 };
 
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Serves the store until a signal ends it.
 pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     let path = &args.input.path;
@@ -28,30 +30,34 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
         _ => None,
     };
     let listen = Listen::Tcp(args.listen, admits(args)?);
+
     let mut options = Options::default();
     options.reading = input::options(context, &args.input.reading)?;
     options.revision =
         input::select_revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.auth = args.auth;
     let (running, revision) = start(context, path, &mut options, &args.clients, (listen, tls))?;
-    let (shown, url) = (path.display().to_string(), &running.url);
+
+    let (path_text, url) = (path.display().to_string(), &running.url);
     let line = match context.global.format {
-        Format::Json => {
-            output::json(&serde_json::json!({ "path": shown, "url": url, "revision": revision }))?
-        }
-        _ => format!("serving {} at {url} (revision {revision})\n", escape(&shown)),
+        Format::Json => output::json(
+            &serde_json::json!({ "path": path_text, "url": url, "revision": revision }),
+        )?,
+        _ => format!("serving {} at {url} (revision {revision})\n", escape(&path_text)),
     };
     let mut out = std::io::stdout().lock();
     // Clients are served even if nobody reads this line.
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
     drop(out);
+
     while !context.ui.interrupted() {
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(SIGNAL_POLL_INTERVAL);
     }
     finish(context, path, &options, running)
 }
 
-/// Decides whose connections are served. Fails if the data or a password would be open to the network.
+/// Decides whose connections are served. Fails if the data or a password would be open to the
+/// network.
 fn admits(args: &Serve) -> Result<Admits> {
     let (address, has_client_certificates) = (args.listen, args.trusted_ca_file.is_some());
     if args.insecure || has_client_certificates {
@@ -60,6 +66,7 @@ fn admits(args: &Serve) -> Result<Admits> {
     if address.ip().to_canonical().is_loopback() {
         return Ok(if args.auth { Admits::Everybody } else { Admits::Owner });
     }
+
     ensure!(
         args.auth,
         "{address}: anyone who can reach this address could read the whole store, including all Secrets. Use TLS (--cert-file and --key-file) with either --trusted-ca-file or --auth, or pass --insecure to admit everybody"
@@ -71,7 +78,8 @@ fn admits(args: &Serve) -> Result<Admits> {
     Ok(Admits::Everybody)
 }
 
-/// Opens the store and starts the server. Also returns the revision of the store.
+/// Opens the access log and the store, and starts the server. Returns the server and the revision
+/// of the store.
 pub fn start(
     context: &Context,
     path: &Path,
@@ -93,6 +101,7 @@ pub fn start(
     });
     let settings =
         Settings { listen, tls, log: log.transpose()?, expires_leases: clients.expire_leases };
+
     (options.scratch, options.save) = (clients.scratch, clients.save.clone());
     options.max_request_bytes = clients.max_write_bytes;
     let served = context.with_input_notes_printed(serve(path, options, &context.ui)?).answer;
@@ -101,7 +110,7 @@ pub fn start(
     Ok((Running::start(served, settings)?, revision))
 }
 
-/// Stops the server, and saves what clients have made of the store if that was asked for.
+/// Stops the server. With `--save`, it then writes a snapshot that includes the clients' changes.
 pub fn finish(
     context: &Context,
     path: &Path,
@@ -110,7 +119,8 @@ pub fn finish(
 ) -> Result<Answer> {
     let served = running.stop()?;
     let Some(out) = &options.save else { return Ok(Answer::success("")) };
-    // The signal that ended the server must not end this too.
+
+    // The signal that ended the server must not cancel the save or its upload.
     context.ui.allow_transfers(true);
     let saved = save(path, options, &served, out, &Silent)?;
     context.warn_if_file_replaced(&saved.output);

@@ -1,4 +1,4 @@
-//! `list` and `prune`: show and thin out a directory of backups.
+//! `list` and `prune`: list the backups in a directory (a *shelf*), and remove old ones.
 
 use std::path::Path;
 
@@ -25,23 +25,25 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
     let mut options = list::Options::default();
     (options.reading, options.state) =
         (input::options(context, &Reading::default())?, args.state.clone());
-    let listed = list::shelf(&args.dir, &options, &context.ui)?;
-    let backups = &listed.backups;
+    let listing = list::shelf(&args.dir, &options, &context.ui)?;
+    let backups = &listing.backups;
+
     let mut table =
         Table::new(&["FILE", "TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "VERIFIED"])
             .with_essential_columns(&["SIZE", "VERIFIED"]);
-    for one in backups {
-        let verified = one.verified.map(|time| time.whole());
-        let verified = if one.damaged { "DAMAGED".to_owned() } else { or_dash(verified) };
-        let numbers = [or_dash(one.revision), or_dash(one.keys), output::size(one.bytes)];
-        table.row([&cells(&args.dir, one)[..], &numbers, &[verified]].concat());
+    for backup in backups {
+        let verified = backup.verified.map(|time| time.whole());
+        let verified = if backup.damaged { "DAMAGED".to_owned() } else { or_dash(verified) };
+        let numbers = [or_dash(backup.revision), or_dash(backup.keys), output::size(backup.bytes)];
+        table.row([&cells(&args.dir, backup)[..], &numbers, &[verified]].concat());
     }
     let text = match context.global.format {
-        Format::Json => output::json(&listed)?,
+        Format::Json => output::json(&listing)?,
         _ => table.render(),
     };
-    report_non_backup_files(context, &listed.companions);
-    say_if_none(context, &args.dir, backups.len());
+
+    report_non_backup_files(context, &listing.companions);
+    warn_if_empty(context, &args.dir, backups.len());
     Ok(Answer::new(text, say_problems(context, backups.iter(), |_| Exit::Success)))
 }
 
@@ -53,21 +55,28 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     options.by_file_time = args.by_file_time;
     options.policy = args.keep.policy();
     let pruned = prune::prune(&args.dir, &options, &context.ui)?;
+
     let removed = if pruned.dry_run { "would remove" } else { "removed" };
     let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"])
         .left_aligned()
         .with_essential_columns(&["ACTION"]);
-    for one in &pruned.backups {
-        let kept = format!("kept: {}", one.reasons.join(", "));
-        let [file, time, cluster] = cells(&args.dir, &one.backup);
-        table.row(vec![file, if one.removed { removed.to_owned() } else { kept }, time, cluster]);
+    for decision in &pruned.backups {
+        let kept = format!("kept: {}", decision.reasons.join(", "));
+        let [file, time, cluster] = cells(&args.dir, &decision.backup);
+        table.row(vec![
+            file,
+            if decision.removed { removed.to_owned() } else { kept },
+            time,
+            cluster,
+        ]);
     }
-    let count = pruned.backups.iter().filter(|one| one.removed).count();
+    let removed_count = pruned.backups.iter().filter(|decision| decision.removed).count();
     let text = match context.global.format {
         Format::Json => output::json(&pruned)?,
-        _ => format!("{}{removed}: {count} of {}\n", table.render(), pruned.backups.len()),
+        _ => format!("{}{removed}: {removed_count} of {}\n", table.render(), pruned.backups.len()),
     };
-    say_if_none(context, &args.dir, pruned.backups.len());
+
+    warn_if_empty(context, &args.dir, pruned.backups.len());
     warn_of_revision_drops(&pruned.falls);
     for path in &pruned.also_removed {
         context.warn(&format!("note: {removed} {}", path.display()));
@@ -78,16 +87,20 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
             "warning: the backup series that includes {path} could not be verified without the decryption key, so the retained backups may be damaged"
         ));
     }
-    // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read. But a bucket may
-    // archive some for good.
-    let backups = pruned.backups.iter().map(|one| &one.backup);
-    let reads_any = backups.clone().any(|one| one.problem.is_none());
-    let unreadable =
-        |one: &Backup| if one.withheld && reads_any { Exit::Success } else { Exit::Failure };
-    Ok(Answer::new(text, say_problems(context, backups, unreadable)))
+
+    // A directory that is never pruned fills its disk, so a backup that cannot be read fails the
+    // run. Backups that an object store has archived are an exception, as long as another one is
+    // readable.
+    let backups = pruned.backups.iter().map(|decision| &decision.backup);
+    let is_any_readable = backups.clone().any(|backup| backup.problem.is_none());
+    let exit_if_unreadable = |backup: &Backup| {
+        if backup.withheld && is_any_readable { Exit::Success } else { Exit::Failure }
+    };
+    Ok(Answer::new(text, say_problems(context, backups, exit_if_unreadable)))
 }
 
-/// Names the backups around each fall of the revision, also with `--quiet`.
+/// Warns, even with `--quiet`, about each pair of backups between which the revision went
+/// backwards.
 pub fn warn_of_revision_drops(falls: &[prune::Fall]) {
     for prune::Fall { before, from, after, to, .. } in falls {
         let (before, after) = (before.display(), after.display());
@@ -97,9 +110,9 @@ pub fn warn_of_revision_drops(falls: &[prune::Fall]) {
     }
 }
 
-/// A store has no error for a mistyped prefix.
-fn say_if_none(context: &Context, dir: &Path, backups: usize) {
-    if backups == 0 && is_url(dir) {
+/// Warns if a URL has no backups, because an object store reports no error for a mistyped prefix.
+fn warn_if_empty(context: &Context, dir: &Path, backup_count: usize) {
+    if backup_count == 0 && is_url(dir) {
         context.warn(&format!(
             "warning: no backups were found under {}: check the prefix",
             dir.display()
@@ -107,17 +120,19 @@ fn say_if_none(context: &Context, dir: &Path, backups: usize) {
     }
 }
 
-/// Counts the files of a shelf that are no backups, and names the first.
+/// Reports how many files in a backup directory are not backups, and names the first few.
 pub fn report_non_backup_files(context: &Context, companions: &[Companion]) {
-    const NAMED: usize = 5;
+    const MAX_NAMED: usize = 5;
     if companions.is_empty() {
         return;
     }
-    let named =
-        companions.iter().take(NAMED).map(|one| format!("{} ({})", one.path.display(), one.reason));
+    let named = companions
+        .iter()
+        .take(MAX_NAMED)
+        .map(|file| format!("{} ({})", file.path.display(), file.reason));
     let named: Vec<String> = named
         .chain(
-            (companions.len() > NAMED)
+            (companions.len() > MAX_NAMED)
                 .then(|| "… (`etcdsnap list -w json` lists all of them)".to_owned()),
         )
         .collect();
@@ -126,6 +141,7 @@ pub fn report_non_backup_files(context: &Context, companions: &[Companion]) {
     context.warn(&format!("note: skipped {count}: {}", escape(&named.join(", "))));
 }
 
+/// Returns the columns FILE, TIME and CLUSTER for a backup in `dir`.
 fn cells(dir: &Path, backup: &Backup) -> [String; 3] {
     let name = backup.path.strip_prefix(dir).unwrap_or(&backup.path).to_string_lossy();
     let deltas = backup
@@ -145,13 +161,14 @@ fn cells(dir: &Path, backup: &Backup) -> [String; 3] {
 fn say_problems<'b>(
     context: &Context,
     backups: impl Iterator<Item = &'b Backup>,
-    unreadable: impl Fn(&Backup) -> Exit,
+    exit_if_unreadable: impl Fn(&Backup) -> Exit,
 ) -> Exit {
-    backups.fold(Exit::Success, |exit, backup| {
-        if let Some(why) = &backup.problem {
-            context.warn(&with_hint(format!("warning: {why}"), backup.fault, None));
+    backups.fold(Exit::Success, |worst_exit, backup| {
+        if let Some(problem) = &backup.problem {
+            context.warn(&with_hint(format!("warning: {problem}"), backup.fault, None));
         }
-        let own = backup.problem.as_ref().map_or(Exit::Success, |_| unreadable(backup));
-        exit.max(if backup.damaged { Exit::Damage } else { own })
+        let read_exit =
+            backup.problem.as_ref().map_or(Exit::Success, |_| exit_if_unreadable(backup));
+        worst_exit.max(if backup.damaged { Exit::Damage } else { read_exit })
     })
 }

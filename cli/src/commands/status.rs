@@ -25,9 +25,11 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let answered =
         context.with_input_notes_printed(status(&args.input.path, &reading, &context.ui)?);
     let Answered { answer: Checked { findings, status, .. }, committed, state } = answered;
-    let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage).count();
-    if damage > 0 {
-        say(&format!("snapshot file integrity check failed. {damage} errors found."));
+
+    let damage_count =
+        findings.iter().filter(|finding| finding.severity == Severity::Damage).count();
+    if damage_count > 0 {
+        say(&format!("snapshot file integrity check failed. {damage_count} errors found."));
     }
     for finding in findings
         .iter()
@@ -35,7 +37,8 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     {
         say(&output::finding(finding));
     }
-    let exit = if damage == 0 { Exit::Success } else { Exit::Damage };
+
+    let exit = if damage_count == 0 { Exit::Success } else { Exit::Damage };
     let text = match status {
         Some(answer) => render(context.global.format, &Answered { answer, committed, state })?,
         None => {

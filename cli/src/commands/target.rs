@@ -21,7 +21,7 @@ pub fn target(
     Ok(writing::target(sources, out, kind, &context.ui)?)
 }
 
-/// Like [`target`], for a command that reads its output back.
+/// Resolves `out` like [`target`], but refuses a stream, for a command that reads its output back.
 pub fn file_target(
     context: &Context,
     sources: &[&Path],

@@ -1,4 +1,5 @@
-//! `top`: shows which keys use the most space, and how much compaction and defragmentation would free.
+//! `top`: shows which keys use the most space, and how much compaction and defragmentation would
+//! free.
 
 mod disk_usage;
 
@@ -24,7 +25,7 @@ use crate::{
     output::{self, Table, shown_key},
 };
 
-/// The first keys of a list have a row each, even if their figures are equal.
+/// The number of keys at the top of a list that get a row each, even if their figures are equal.
 const SEPARATE_KEYS: usize = 3;
 
 /// Measures and prints the space usage.
@@ -42,6 +43,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     options.compaction = args.compaction;
     options.limit = args.limit;
     let answered = context.with_input_notes_printed(top(&args.input.path, &options, &context.ui)?);
+
     say_salvaged_sizes(context, &answered.state);
     let (answer, hex) = (&answered.answer, args.hex);
     if answer.prefixes.is_empty() && args.limit > 0 && !args.prefix.is_empty() {
@@ -61,6 +63,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     for unreadable in answer.disk.iter().flat_map(|disk| &disk.unreadable) {
         say(&output::escape(&format!("warning: the disk space does not include {unreadable}")));
     }
+
     Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&answered)?,
         Format::Fields => fields(answer, hex),
@@ -69,14 +72,15 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     }))
 }
 
-/// Warns that a salvaged db has other pages than the file.
+/// Warns if the sizes are those of a salvaged db, whose pages differ from those of the file.
 pub fn say_salvaged_sizes(context: &Context, state: &StateRead) {
     if state.losses.is_some() {
         context.warn("warning: the total size and the free space refer to the salvaged data, not to the damaged file");
     }
 }
 
-/// A damaged db may have lost the record of its compaction.
+/// Describes the compact revision. It does not claim that a damaged db was never compacted, because
+/// the record of the compaction may be lost.
 pub fn last_compaction(state: &StateRead, revision: i64) -> String {
     let has_holes = state.losses.as_ref().is_some_and(|losses| !losses.complete);
     if has_holes && revision < 0 {
@@ -86,74 +90,76 @@ pub fn last_compaction(state: &StateRead, revision: i64) -> String {
     }
 }
 
-/// Returns how the bytes of the database are used, as names with sizes.
-fn shares(of: &Account, records: &Records) -> [(&'static str, u64, Option<u64>); 9] {
+/// Returns the name and size of each category of space, and its number of records if it has any.
+fn space_categories(account: &Account, records: &Records) -> [(&'static str, u64, Option<u64>); 9] {
     [
-        ("live keys", of.live, Some(records.live)),
-        ("old versions of live keys", of.superseded, Some(records.superseded)),
-        ("deleted keys", of.deleted, Some(records.deleted)),
-        ("later revisions", of.later, Some(records.later)),
-        ("other buckets", of.other_buckets, None),
-        ("bbolt overhead", of.structure, None),
-        ("unused space in pages", of.slack, None),
-        ("free pages", of.free, None),
-        ("unreachable pages", of.unreachable, None),
+        ("live keys", account.live, Some(records.live)),
+        ("old versions of live keys", account.superseded, Some(records.superseded)),
+        ("deleted keys", account.deleted, Some(records.deleted)),
+        ("later revisions", account.later, Some(records.later)),
+        ("other buckets", account.other_buckets, None),
+        ("bbolt overhead", account.structure, None),
+        ("unused space in pages", account.slack, None),
+        ("free pages", account.free, None),
+        ("unreachable pages", account.unreachable, None),
     ]
 }
 
 /// Formats how the bytes of the database are used, and how many of them can be freed.
 pub(super) fn usage(
-    of: &Account,
+    account: &Account,
     records: &Records,
     prediction: &Prediction,
     is_data_dir: bool,
 ) -> String {
     let mut text = String::new();
-    for (what, size, records) in shares(of, records) {
+    for (label, size, records) in space_categories(account, records) {
         if size > 0 || output::is_verbose() {
             let records =
                 records.map(|count| format!(" ({})", counted(count, "record", "records")));
-            text += &format!("{:>10}  {what}{}\n", output::size(size), records.unwrap_or_default());
+            text +=
+                &format!("{:>10}  {label}{}\n", output::size(size), records.unwrap_or_default());
         }
     }
     text.extend(predictions(prediction, is_data_dir).iter().map(|line| output::wrapped("", line)));
     text
 }
 
-/// Describes how much space would be freed.
+/// Describes how much space defragmentation would free, without and with a compaction before it.
 fn predictions(prediction: &Prediction, is_data_dir: bool) -> Vec<String> {
     let command = if is_data_dir { "defrag" } else { "compact" };
-    let line = |what: &str, after: &After| {
+    let describe = |label: &str, after: &After| {
         format!(
-            "{what} would free {} and leave {} ({} with `etcdsnap {command}`).",
+            "{label} would free {} and leave {} ({} with `etcdsnap {command}`).",
             output::size(prediction.bytes.saturating_sub(after.defragmented_bytes)),
             output::size(after.defragmented_bytes),
             output::size(after.compacted_bytes)
         )
     };
-    let compaction = match &prediction.compaction {
-        Some(of) => line(
+    let compaction_line = match &prediction.compaction {
+        Some(compaction) => describe(
             &format!(
                 "Compacting to revision {} would remove {} ({}). Defragmenting after that",
-                of.revision,
-                counted(of.records_removed, "record", "records"),
-                output::size(of.bytes_removed)
+                compaction.revision,
+                counted(compaction.records_removed, "record", "records"),
+                output::size(compaction.bytes_removed)
             ),
-            &of.after,
+            &compaction.after,
         ),
         None => "The history is already compacted.".to_owned(),
     };
-    let mut lines = vec![line("Defragmenting", &prediction.defragmentation), compaction];
+    let mut lines = vec![describe("Defragmenting", &prediction.defragmentation), compaction_line];
     if is_data_dir {
         lines.push("These sizes include the WAL entries that were applied to the db, and exclude preallocated space.".to_owned());
     }
     lines
 }
 
-/// Formats the listed prefixes, and the total of all others.
+/// Returns the name and the totals of each listed prefix, followed by those of all others together.
 fn prefixes(top: &Top, hex: bool) -> Vec<(String, &Sums)> {
     let listed = top.prefixes.iter();
-    let mut rows: Vec<_> = listed.map(|one| (shown_key(&one.prefix.0, hex), &one.sums)).collect();
+    let mut rows: Vec<_> =
+        listed.map(|usage| (shown_key(&usage.prefix.0, hex), &usage.sums)).collect();
     let others = &top.other_prefixes;
     if others.prefixes > 0 {
         rows.push((format!("({} more prefixes)", others.prefixes), &others.sums));
@@ -173,11 +179,12 @@ fn simple(top: &Top, state: &StateRead, hex: bool) -> String {
     let mut text = output::wrapped("", &total)
         + &usage(&top.bytes, &top.records, &top.prediction, is_data_dir(top));
     text.extend(top.disk.as_ref().map(disk_usage::simple));
+
     text += "\nSpace by prefix:\n     TOTAL       LIVE      KEYS  PREFIX\n";
     for (name, sums) in prefixes(top, hex) {
         let name = if name.is_empty() { "(no prefix)" } else { &name };
-        let (all, live) = (output::size(sums.bytes), output::size(sums.live_bytes));
-        text += &format!("{all:>10} {live:>10} {:>9}  {name}\n", sums.keys);
+        let (total_size, live_size) = (output::size(sums.bytes), output::size(sums.live_bytes));
+        text += &format!("{total_size:>10} {live_size:>10} {:>9}  {name}\n", sums.keys);
     }
 
     let largest = key_rows(&top.largest, hex, |key| output::size(key.value_bytes));
@@ -212,10 +219,11 @@ fn key_rows(keys: &[Key], hex: bool, figure: fn(&Key) -> String) -> Vec<String> 
 
 fn table(top: &Top, hex: bool) -> String {
     let mut bytes = Table::new(&["BYTES", "RECORDS", "WHAT"]);
-    for (what, size, records) in shares(&top.bytes, &top.records) {
+    for (label, size, records) in space_categories(&top.bytes, &top.records) {
         let records = records.map(|count| count.to_string()).unwrap_or_default();
-        bytes.row(vec![size.to_string(), records, what.to_owned()]);
+        bytes.row(vec![size.to_string(), records, label.to_owned()]);
     }
+
     let headers = ["PREFIX", "KEYS", "BYTES", "LIVE BYTES", "HISTORY RECORDS", "HISTORY BYTES"];
     let mut by_prefix = Table::new(&headers);
     for (name, sums) in prefixes(top, hex) {
@@ -226,74 +234,79 @@ fn table(top: &Top, hex: bool) -> String {
         let numbers = [sums.keys, sums.bytes, sums.live_bytes, history[0], history[1]];
         by_prefix.row([vec![name], numbers.map(|number| number.to_string()).to_vec()].concat());
     }
-    let keys = |list: &[Key]| {
+
+    let key_table = |list: &[Key]| {
         let headers = ["KEY", "VALUE BYTES", "VERSION", "CREATE REVISION", "MOD REVISION"];
         let mut table = Table::new(&headers);
-        for of in list {
+        for key in list {
             table.row(vec![
-                shown_key(&of.key.0, hex),
-                of.value_bytes.to_string(),
-                of.version.to_string(),
-                of.create_revision.to_string(),
-                of.mod_revision.to_string(),
+                shown_key(&key.key.0, hex),
+                key.value_bytes.to_string(),
+                key.version.to_string(),
+                key.create_revision.to_string(),
+                key.mod_revision.to_string(),
             ]);
         }
         table.render()
     };
+
     let predictions = predictions(&top.prediction, is_data_dir(top)).join("\n") + "\n";
     let disk = top.disk.as_ref().map(disk_usage::table).unwrap_or_default();
     [
         bytes.render(),
         predictions,
         by_prefix.render(),
-        keys(&top.largest),
-        keys(&top.rewritten),
+        key_table(&top.largest),
+        key_table(&top.rewritten),
         disk,
     ]
     .concat()
 }
 
 fn fields(top: &Top, hex: bool) -> String {
-    let (of, prediction) = (&top.bytes, &top.prediction);
+    let (account, prediction) = (&top.bytes, &top.prediction);
     let mut pairs = vec![
         ("Revision", top.revision.to_string()),
         ("CompactRevision", top.compact_revision.to_string()),
         ("Keys", top.keys.to_string()),
-        ("Bytes", of.total.to_string()),
-        ("LiveBytes", of.live.to_string()),
-        ("SupersededBytes", of.superseded.to_string()),
-        ("DeletedBytes", of.deleted.to_string()),
-        ("LaterBytes", of.later.to_string()),
-        ("OtherBuckets", of.other_buckets.to_string()),
-        ("Structure", of.structure.to_string()),
-        ("Slack", of.slack.to_string()),
-        ("Free", of.free.to_string()),
-        ("Unreachable", of.unreachable.to_string()),
+        ("Bytes", account.total.to_string()),
+        ("LiveBytes", account.live.to_string()),
+        ("SupersededBytes", account.superseded.to_string()),
+        ("DeletedBytes", account.deleted.to_string()),
+        ("LaterBytes", account.later.to_string()),
+        ("OtherBuckets", account.other_buckets.to_string()),
+        ("Structure", account.structure.to_string()),
+        ("Slack", account.slack.to_string()),
+        ("Free", account.free.to_string()),
+        ("Unreachable", account.unreachable.to_string()),
         ("Defragmented", prediction.defragmentation.defragmented_bytes.to_string()),
         ("Compacted", prediction.defragmentation.compacted_bytes.to_string()),
     ];
-    if let Some(of) = &prediction.compaction {
+    if let Some(compaction) = &prediction.compaction {
         pairs.extend([
-            ("Compaction", of.revision.to_string()),
-            ("RecordsRemoved", of.records_removed.to_string()),
-            ("DefragmentedAfterCompaction", of.after.defragmented_bytes.to_string()),
-            ("CompactedAfterCompaction", of.after.compacted_bytes.to_string()),
+            ("Compaction", compaction.revision.to_string()),
+            ("RecordsRemoved", compaction.records_removed.to_string()),
+            ("DefragmentedAfterCompaction", compaction.after.defragmented_bytes.to_string()),
+            ("CompactedAfterCompaction", compaction.after.compacted_bytes.to_string()),
         ]);
     }
     pairs.extend(top.disk.iter().flat_map(disk_usage::fields));
+
     let mut text = output::fields(&pairs);
-    for one in &top.prefixes {
+    for prefix in &top.prefixes {
         text += "\n";
         text += &output::fields(&[
-            ("Prefix", format!("\"{}\"", shown_key(&one.prefix.0, hex))),
-            ("Keys", one.sums.keys.to_string()),
-            ("Bytes", one.sums.bytes.to_string()),
-            ("LiveBytes", one.sums.live_bytes.to_string()),
+            ("Prefix", format!("\"{}\"", shown_key(&prefix.prefix.0, hex))),
+            ("Keys", prefix.sums.keys.to_string()),
+            ("Bytes", prefix.sums.bytes.to_string()),
+            ("LiveBytes", prefix.sums.live_bytes.to_string()),
         ]);
     }
     text
 }
 
+/// Returns whether the input is a data dir. The engine only tries to measure the disk space of
+/// those.
 fn is_data_dir(top: &Top) -> bool {
     top.disk.is_some() || top.disk_error.is_some()
 }

@@ -17,13 +17,14 @@ use crate::{
 };
 
 impl Context {
-    /// Prints notes about the input: `findings` that do not prevent a server from using it, and whether its WAL was
-    /// applied.
+    /// Prints notes about the input: `findings` that do not prevent a server from using it, and
+    /// whether its WAL was applied.
     pub fn print_input_warnings(&self, findings: &[Finding], state: &StateRead) {
         findings.iter().for_each(|finding| self.warn(&output::finding(finding)));
         self.print_wal_replay_notes(state);
     }
 
+    /// Prints the notes about the state that was read, and says if its WAL was not applied.
     pub fn print_wal_replay_notes(&self, state: &StateRead) {
         if state.db_alone {
             self.warn(
@@ -36,17 +37,19 @@ impl Context {
     /// Reports which existing file was replaced, or would be replaced.
     pub fn warn_if_file_replaced(&self, output: &Output) {
         let Some(file) = output.file.as_ref().filter(|_| output.replaced) else { return };
-        let what = if output.dry_run { "would replace" } else { "replaced" };
+        let verb = if output.dry_run { "would replace" } else { "replaced" };
         let given = output.path.display();
         self.warn(&if *file == output.path {
-            format!("{what}: {given}")
+            format!("{verb}: {given}")
         } else {
-            format!("{what}: {given}, which is a link to {}", file.display())
+            format!("{verb}: {given}, which is a link to {}", file.display())
         });
         self.warn_if_backup_kept(output);
     }
 
-    /// Nightly jobs pass `--quiet`, so that hides only the note about a revision that the user chose.
+    /// Reports that the previous backup was kept instead of being replaced. Nightly jobs pass
+    /// `--quiet`, so that flag only hides this if the reason is an earlier revision that the user
+    /// chose.
     pub fn warn_if_backup_kept(&self, output: &Output) {
         let Some(kept) = &output.kept_backup else { return };
         let verb = if output.dry_run { "would be" } else { "is" };
@@ -81,7 +84,7 @@ pub struct Summary<'l> {
     pub elapsed: Option<Duration>,
 }
 
-/// The words that follow a size of `bytes` in a fact: the duration and the rate.
+/// Formats the duration and the rate at which `bytes` were written, as a suffix for their size.
 pub fn describe_speed(bytes: u64, elapsed: Option<Duration>) -> String {
     let Some(seconds) = elapsed.map(|it| it.as_secs_f64()) else { return String::new() };
     let decimals = if seconds < 1.0 { 3 } else { 1 };
@@ -89,7 +92,8 @@ pub fn describe_speed(bytes: u64, elapsed: Option<Duration>) -> String {
     format!(" in {seconds:.decimals$} s, {rate}/s")
 }
 
-/// Counts the WAL entries that were applied. `entries` is `None` if no WAL was read. Without `--verbose`, zeros are left out.
+/// Describes how many WAL entries were applied. `entries` is `None` if no WAL was read. If none
+/// were applied, only `--verbose` says so.
 pub fn describe_applied_wal_entries(
     entries: Option<u64>,
     committed: Committed,
@@ -105,7 +109,8 @@ pub fn describe_applied_wal_entries(
     Some(("WAL", text))
 }
 
-/// Formats a line about keys of the v2 API that are not in the output. Returns an empty text if there are none.
+/// Formats a line about keys of the v2 API that are not in the output. Returns an empty text if
+/// there are none.
 pub fn render_omitted_v2_keys(v2: &v2store::Summary) -> String {
     let content = v2.content();
     let line =

@@ -10,20 +10,20 @@ const OTHER_FILES: &str = "Run `etcdsnap doctor` on the data dir before you remo
 
 struct UsageRow {
     bytes: u64,
-    what: String,
+    label: String,
 }
 
 pub fn simple(disk: &DiskUsage) -> String {
     let mut text = "\nDisk space of the member's files:\n".to_owned();
     text.extend(
-        rows(disk).iter().map(|row| format!("{:>10}  {}\n", size(row.bytes), escape(&row.what))),
+        rows(disk).iter().map(|row| format!("{:>10}  {}\n", size(row.bytes), escape(&row.label))),
     );
     text + &advice(disk)
 }
 
 pub fn table(disk: &DiskUsage) -> String {
     let mut table = Table::new(&["DISK BYTES", "FILE"]);
-    rows(disk).into_iter().for_each(|row| table.row(vec![row.bytes.to_string(), row.what]));
+    rows(disk).into_iter().for_each(|row| table.row(vec![row.bytes.to_string(), row.label]));
     table.render() + &advice(disk)
 }
 
@@ -37,8 +37,9 @@ pub fn fields(disk: &DiskUsage) -> [(&'static str, String); 5] {
     ]
 }
 
+/// Returns a row for each kind of file that takes space, followed by the listed other files.
 fn rows(disk: &DiskUsage) -> Vec<UsageRow> {
-    let row = |bytes, what: &str| UsageRow { bytes, what: what.to_owned() };
+    let row = |bytes, label: &str| UsageRow { bytes, label: label.to_owned() };
     let segments = counted(disk.wal_segments as u64, "segment", "segments");
     let mut rows = vec![
         row(disk.total, "total, including the directories"),
@@ -54,6 +55,7 @@ fn rows(disk: &DiskUsage) -> Vec<UsageRow> {
     rows
 }
 
+/// Says how to shrink a WAL that takes most of the space, and warns against removing other files.
 fn advice(disk: &DiskUsage) -> String {
     // No setting makes a WAL smaller than one segment.
     let is_wal_large = disk.wal > disk.total / 2 && disk.wal_segments > 1;
