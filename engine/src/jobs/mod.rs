@@ -1,14 +1,16 @@
-//! One function for each task of a user.
+//! Provides one function, called a job, for each task of a user.
 //!
-//! A job takes a path and its `Options`, and returns an answer or an [`Error`](crate::Error). An answer is plain data; its JSON
-//! is what the program prints with `-w json`. If a running server changes the files during the read, the job starts again, so
-//! an answer always describes one state.
+//! A job takes a path and its `Options`, and returns an answer or an [`Error`](crate::Error). An
+//! answer is plain data; its JSON is what the program prints with `-w json`. If a running server
+//! changes the files during the read, the job starts again, so an answer always describes one
+//! state.
 //!
 //! Every job follows [`Options::moment`](crate::member::Options::moment) or refuses it. The jobs
 //! that describe whole files, such as `verify`, `check` and `doctor`, refuse it.
 //!
-//! A long answer goes to a [`Sink`] piece by piece, so memory does not grow with it. [`Reader`](crate::Reader) offers the jobs that
-//! read one input as methods, which open it once and return a `Vec`.
+//! A long answer goes to a [`Sink`] piece by piece, so memory does not grow with it.
+//! [`Reader`](crate::Reader) offers the jobs that read one input as methods, which open it once and
+//! return a `Vec`.
 //!
 //! ```no_run
 //! use etcdsnap_engine::{jobs::keys, progress::Silent};
@@ -25,7 +27,8 @@
 //! # }
 //! ```
 //!
-//! Start with [`ask`], which every job uses to read its input, then read [`hashkv`](mod@hashkv), the shortest job.
+//! Start with [`ask`], which every job uses to read its input, then read [`hashkv`](mod@hashkv),
+//! the shortest job.
 
 mod backup;
 mod forensics;

@@ -38,8 +38,13 @@ impl fmt::Debug for Reader<'_> {
     }
 }
 
-/// Defines methods as `fn name(parameters) -> Answer = job(options, the place of reading in them; last arguments).part`.
-macro_rules! questions {
+/// Defines methods of [`Reader`] that each run one job. The syntax is
+/// `fn name(parameters) -> Answer = job(options, field; arguments).part;`.
+///
+/// The reader's options replace `field` in a copy of `options`, or the whole copy if there is no
+/// `field`. The `arguments` follow the job's `progress` argument, and `part` selects a field of its
+/// answer. Both are optional.
+macro_rules! job_methods {
     ($($(#[$doc:meta])* fn $name:ident($($arg:ident: $type:ty),*) -> $answer:ty =
         $($job:ident)::+($options:expr $(, $($field:ident).+)? $(; $($last:expr),+)?)$(.$part:ident)?;)*) => {$(
         $(#[$doc])*
@@ -48,8 +53,8 @@ macro_rules! questions {
         pub fn $name(&self, $($arg: $type),*) -> Result<Answered<$answer>, Error> {
             let mut options = $options.clone();
             options$($(.$field)+)?.clone_from(&self.reading);
-            let it = $($job)::+(&self.path, &options, self.progress $($(, $last)+)?)?;
-            Ok(Answered { answer: it.answer$(.$part)?, committed: it.committed, state: it.state })
+            let done = $($job)::+(&self.path, &options, self.progress $($(, $last)+)?)?;
+            Ok(Answered { answer: done.answer$(.$part)?, committed: done.committed, state: done.state })
         }
     )*};
 }
@@ -59,7 +64,7 @@ impl<'p> Reader<'p> {
     /// large file, use [`Reader::open_mapped`].
     ///
     /// # Errors
-    /// If it has no files of etcd, or they cannot be read. Damage is left to the queries.
+    /// If `path` has no files of etcd, or they cannot be read. Damage is reported by the queries.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, Error> {
         Self::open_with(path, &Options::default(), &Silent)
     }
@@ -88,7 +93,7 @@ impl<'p> Reader<'p> {
     /// `progress` for all queries.
     ///
     /// If [`Options::moment`] is set, every method describes that moment or returns an error. A
-    /// revision in the options of a method comes first. The methods about whole files, such as
+    /// revision in the options of a method takes precedence. The methods about whole files, such as
     /// [`Reader::verify`], need a reader without a moment. A db keeps no history of its leases,
     /// users and members, so a snapshot or a restore of an earlier revision has the newest ones.
     ///
@@ -143,8 +148,8 @@ impl<'p> Reader<'p> {
         Self::open_with("-", &Options { unpacking, ..reading.clone() }, progress)
     }
 
-    /// A reader that shares the open input with this one, but reports to another `progress`. Use it
-    /// to cancel the work of one request.
+    /// Returns a reader that shares the open input with this one, but reports to another
+    /// `progress`. Use it to cancel the work of one request.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -167,10 +172,11 @@ impl<'p> Reader<'p> {
         Reader { path: self.path.clone(), reading: self.reading.clone(), progress }
     }
 
-    /// The keys at the latest revision, or at [`Options::moment`].
+    /// Returns the keys at the latest revision, or at [`Options::moment`].
     ///
     /// The first call checks the pages and builds an index, which takes 56 bytes for each stored
-    /// version of a key. It keeps 16 of them, and 8 for each key and 16 for each leaf page.
+    /// version of a key. The finished index keeps 16 bytes for each version, 8 for each key and 16
+    /// for each leaf page.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -234,13 +240,14 @@ impl<'p> Reader<'p> {
         restore::restore(&self.path, &options, self.progress)
     }
 
-    /// The options with which a reading job of [`jobs`](super) uses the open input, if it gets the same path. They serve the jobs that
-    /// have no method here, and answers that are too long for a `Vec`. Do not change them.
+    /// Returns the options that make a reading job of [`jobs`](super) use this open input, provided
+    /// that the job gets the same path. Use them for jobs that have no method here, and for answers
+    /// that are too long for a `Vec`. Do not change them.
     pub fn reading(&self) -> &Options {
         &self.reading
     }
 
-    /// The keys that begin with `prefix`, in order, with their values.
+    /// Returns the keys that begin with `prefix`, in order, with their values.
     ///
     /// Unlike [`Reader::kv`], this answers even if WAL entries are lost, and reports the loss in
     /// [`StateRead::findings`].
@@ -250,8 +257,9 @@ impl<'p> Reader<'p> {
         self.keys_with(&keys::Options { which, ..Default::default() })
     }
 
-    questions! {
-        /// One key, or the keys of an earlier revision.
+    job_methods! {
+        /// Returns the keys that `options` select, such as a single key or those of an earlier
+        /// revision.
         fn keys_with(options: &keys::Options) -> Vec<keys::KeyValue> =
             keys::keys(options, reading; identity, |_| Vec::new()).sink;
         /// Checks everything that the files allow. Damage is not an `Err`: it makes `answer.sound`
@@ -259,48 +267,49 @@ impl<'p> Reader<'p> {
         fn verify() -> verify::Verified = verify::verify(verify::Options::default(), reading);
         /// Checks the page tree of the db file.
         fn check() -> check::Pages = check::check(Options::default());
-        /// The numbers of `etcdutl snapshot status`.
+        /// Computes the numbers that `etcdutl snapshot status` prints.
         fn status() -> status::Checked = status::status(Options::default());
-        /// What the input is: its kind, versions, revisions and log.
+        /// Describes the input: its kind, versions, revisions and log.
         fn info() -> info::Info = info::info(Options::default());
-        /// etcd's HashKV.
+        /// Computes the hash that etcd's `HashKV` call returns.
         fn hashkv(options: &hashkv::Options) -> hashkv::HashKv = hashkv::hashkv(options, reading);
-        /// Which keys use the space.
+        /// Reports which keys use the most space.
         fn top(options: &top::Options) -> top::Top = top::top(options, reading);
-        /// The versions of one key.
+        /// Returns the versions of one key.
         fn history(options: &history::Options) -> history::History = history::history(options, reading);
-        /// The changes, in the order of their revisions.
+        /// Returns the changes, in the order of their revisions.
         fn log(options: &log::Options) -> Vec<Change> = log::log(options, reading; identity, Vec::new).sink;
-        /// The leases and their keys.
+        /// Returns the leases and their keys.
         fn leases() -> leases::Leases = leases::leases(Options::default());
-        /// The members that the db lists.
+        /// Returns the members that the db lists.
         fn members() -> members::Members = members::members(Options::default());
-        /// The active alarms.
+        /// Returns the active alarms.
         fn alarms() -> alarms::Alarms = alarms::alarms(Options::default());
-        /// The users and roles.
+        /// Returns the users and roles.
         fn auth() -> auth::Auth = auth::auth(Options::default());
-        /// The buckets of the db file and their sizes.
+        /// Returns the buckets of the db file and their sizes.
         fn buckets() -> pages::Buckets = pages::buckets(Options::default());
-        /// The records that are in the db file but not in its database.
+        /// Returns the records that are still in the db file, but are not part of its database.
         fn carve(options: &carve::Options) -> Vec<carve::Carved> =
             carve::carve(options, reading; identity, Vec::new).sink;
-        /// The keys of the v2 API.
+        /// Returns the keys of the v2 API.
         fn export_v2() -> Vec<export_v2::V2Entry> =
             export_v2::export_v2(Options::default(); identity, |_| Vec::new()).sink;
     }
 
     #[cfg(feature = "kube")]
-    questions! {
-        /// The Kubernetes objects of a `resource`, by any name that kubectl takes: `pods`, `pod`, `Pod`, `po` or `deployments.apps`.
-        /// A resource that the cluster does not know has no objects.
+    job_methods! {
+        /// Returns the Kubernetes objects of a `resource`, by any name that kubectl takes: `pods`,
+        /// `pod`, `Pod`, `po` or `deployments.apps`. A resource that the cluster does not know has
+        /// no objects.
         fn objects(resource: &str, options: &kube::Options) -> Vec<kube::Named> =
             kube::objects_of(options, reading; resource).sink;
-        /// Which Kubernetes resources use the space.
+        /// Reports which Kubernetes resources use the most space.
         fn kube_top(options: &kube_top::Options) -> kube_top::Top = kube_top::top(options, objects.reading);
-        /// The deleted Kubernetes objects that the files still have.
+        /// Returns the deleted Kubernetes objects that the files still have.
         fn kube_deleted(options: &kube_deleted::Options) -> Vec<kube_deleted::Deleted> =
             kube_deleted::deleted(options, objects.reading; identity, |_| Vec::new()).sink;
-        /// How Kubernetes objects changed.
+        /// Reports how Kubernetes objects changed.
         fn kube_history(options: &kube_history::Options) -> kube_history::History<Vec<kube_history::Version>> =
             kube_history::history(options, objects.reading; identity, |_| Vec::new());
     }

@@ -24,7 +24,7 @@ use crate::{
     serve::{self, Served},
 };
 
-/// What is served.
+/// Selects the state to serve, and what clients may do with it.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -36,13 +36,14 @@ pub struct Options {
     pub scratch: bool,
     /// Whether the users and roles of the store decide which requests are answered.
     pub auth: bool,
-    /// Where [`save`] will write the result. Checked before clients write anything that would be lost.
+    /// Where [`save`] will write the result. The path is checked before clients can write anything
+    /// that would be lost.
     pub save: Option<PathBuf>,
     /// The limit on the size of a write, like etcd's flag of this name. `None` is etcd's default.
     pub max_request_bytes: Option<usize>,
 }
 
-/// The snapshot of what clients have made of a store.
+/// A snapshot of a served store, including the writes of its clients.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -59,12 +60,12 @@ pub struct Saved {
     pub revision: i64,
 }
 
-/// Opens the store at `path` and indexes its keys. The answer stays valid as long as the files do not change; each of
-/// its methods checks that.
+/// Opens the store at `path` and indexes its keys. The answer stays valid as long as the files do
+/// not change; each of its methods checks that.
 ///
 /// # Errors
-/// If the input cannot be read or lacks entries, a page or record is damaged, the checksum of a snapshot is wrong,
-/// the revision is compacted or in the future, or the result could not be saved.
+/// If the input cannot be read or lacks entries, a page or record is damaged, the checksum of a
+/// snapshot is wrong, the revision is compacted or in the future, or the result could not be saved.
 pub fn serve(
     path: &Path,
     options: &Options,
@@ -77,15 +78,18 @@ pub fn serve(
     if let Some(out) = &options.save {
         check_output(path, out, &options.reading, progress)?;
     }
+
     let index = |input: &Input| {
         let space = input.key_space(progress)?;
-        let shown = space.readable(Some(options.revision))?;
+        let visible_revision = space.readable(Some(options.revision))?;
         // What clients write takes the place of later revisions.
-        let versions = Versions::build(&space, options.scratch.then_some(shown), progress)?;
-        Ok((versions, shown, space.current_revision()))
+        let versions =
+            Versions::build(&space, options.scratch.then_some(visible_revision), progress)?;
+        Ok((versions, visible_revision, space.current_revision()))
     };
-    // Saving needs the pages. If there is no space for them, that must show before clients write anything.
-    let unpack = if options.save.is_some() {
+    // Saving needs the pages. If there is no space for them, that must show before clients write
+    // anything.
+    let needed_content = if options.save.is_some() {
         NeededContent::UnpackedDbFile(None)
     } else {
         NeededContent::Records
@@ -93,7 +97,7 @@ pub fn serve(
     let reading = options
         .reading
         .at_revision(options.revision)
-        .with_needed_content(unpack)
+        .with_needed_content(needed_content)
         .with_adjacent_wal();
     let check_and_index =
         |input: &Input| input.check_checksum_during(&reading, progress, || index(input));
@@ -101,27 +105,31 @@ pub fn serve(
         member::with(path, &reading, progress, check_and_index)
             .map_err(|error| explain_open_error(path, error))
     })?;
+
     let unpacking = &options.reading.unpacking;
     // A refusal at the end would lose what clients have written.
     if let Some(out) = options.save.as_ref().filter(|out| is_url(out) && unpacking.has_plaintext())
     {
         require_staging(out, unpacking)?;
     }
-    let (versions, shown, newest) = indexed.map_err(|error| add_path_and_hint(&input, error))?;
+    let (versions, visible_revision, latest_revision) =
+        indexed.map_err(|error| add_path_and_hint(&input, error))?;
     input.refuse_checksum_damage()?;
+
     let Answered { committed, state, .. } = Answered::of(&input, &reading, ());
-    let served = Served::new(input.into_opened(), versions, shown, newest);
+    let served = Served::new(input.into_opened(), versions, visible_revision, latest_revision);
     let served = served.map_err(|error| Error::new(error).at(path))?;
     if options.save.is_some() && served.is_past() {
         return Err(Error::new(serve::Error::PastSnapshot).at(path));
     }
-    let named = |error| Error::new(error).at(path);
-    let served = if options.auth { served.with_users().map_err(named)? } else { served };
+    let add_path = |error| Error::new(error).at(path);
+    let served = if options.auth { served.with_users().map_err(add_path)? } else { served };
     let served = served.limited(options.max_request_bytes);
-    let answer = if options.scratch { served.writable().map_err(named)? } else { served };
+    let answer = if options.scratch { served.writable().map_err(add_path)? } else { served };
     Ok(Answered { answer, committed, state })
 }
 
+/// Checks that [`save`] may write a snapshot of the input at `path` to the file or object `out`.
 fn check_output(
     path: &Path,
     out: &Path,
@@ -130,18 +138,18 @@ fn check_output(
 ) -> Result<(), Error> {
     require_plain_name(out)?;
     match new_object(out, &reading.unpacking)? {
-        // Only a list tells a missing bucket from a missing object.
+        // Only a listing tells a missing bucket from a missing object.
         Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(archive_error_at(out)),
         None => file_target(&sources(path, reading), out, OutputKind::Backup, progress).map(drop),
     }
 }
 
-/// Saves the store that [`serve()`] opened at `path`, with everything that clients have written, as a snapshot to `out`. The
-/// file appears only when it is complete.
+/// Saves the store that [`serve()`] opened at `path`, with everything that clients have written, as
+/// a snapshot to `out`. The file appears only when it is complete.
 ///
 /// # Errors
-/// If the files of the store have changed, or if `out` cannot be written. If an upload fails, the error names a local
-/// file with the snapshot.
+/// If the files of the store have changed, or if `out` cannot be written. If an upload fails, the
+/// error names a local file with the snapshot.
 pub fn save(
     path: &Path,
     options: &Options,
@@ -164,11 +172,13 @@ pub fn save(
         let output = Output { kept_backup, ..output };
         Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
     };
+
     let unpacking = &options.reading.unpacking;
     let saved =
         file_or_object((path, out), unpacking, progress, write, |saved| (&mut saved.output, None));
     saved.map_err(|error| {
-        // What clients have written exists nowhere else. The upload was staged in the same directory.
+        // What clients have written exists nowhere else, so a failed upload is saved to the
+        // temporary directory, in which it was staged too.
         let rescue = || {
             unpacking
                 .has_plaintext()
