@@ -34,8 +34,8 @@ pub struct Options {
     pub reading: member::Options,
     /// The revision to compact the history to, as a server would; `None` keeps all records.
     pub revision: Option<i64>,
-    /// Whether to read the whole output back from the disk and compare it. Otherwise only its start and end are read
-    /// back, unless an existing file is replaced.
+    /// Whether to read the whole output back from the disk and compare it. Otherwise only its start
+    /// and end are read back, unless an existing file is replaced.
     pub read_back: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
@@ -78,25 +78,26 @@ pub struct Compacted {
     pub state: StateRead,
 }
 
-/// Verifies the input at `path` and rewrites it as `out`, a file or, for a snapshot, a stream. A file appears only when
-/// it is complete.
+/// Verifies the input at `path` and rewrites it as `out`, a file or, for a snapshot, a stream. A
+/// file appears only when it is complete.
 ///
 /// # Errors
-/// If the input is damaged, cannot be read or changes meanwhile, if the revision is compacted or in the future, or if
-/// `out` cannot be written.
+/// If the input is damaged, cannot be read or changes meanwhile, if the revision is compacted or in
+/// the future, or if `out` cannot be written.
 pub fn compact(
     path: &Path,
     out: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
-    let write = |out: &Path| compact_here(path, out, options, progress);
-    file_or_object((path, out), &options.reading.unpacking, progress, write, |done| {
-        (&mut done.output, Some(&mut done.planned))
+    let write = |out: &Path| compact_locally(path, out, options, progress);
+    file_or_object((path, out), &options.reading.unpacking, progress, write, |compacted| {
+        (&mut compacted.output, Some(&mut compacted.planned))
     })
 }
 
-fn compact_here(
+/// Compacts the input at `path` into `out`, which is a local file or a stream.
+fn compact_locally(
     path: &Path,
     out: &Path,
     options: &Options,
@@ -104,7 +105,8 @@ fn compact_here(
 ) -> Result<Compacted, Error> {
     let target = target(&sources(path, &options.reading), out, OutputKind::Backup, progress)?;
     refuse_dry_stream(&target, options.dry_run)?;
-    // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
+    // Open a FIFO before the input: its reader then sees the end of the stream even if the input is
+    // refused.
     let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
     let (reading, _) = at::resolve(path, &options.reading, 0, at::Reach::Db, progress)?;
     let options = &Options { reading, ..options.clone() };
@@ -116,6 +118,8 @@ fn compact_here(
     )
 }
 
+/// Compacts the opened `input` into `target`, and describes the result. `stream` is the opened
+/// target if that is a stream.
 fn compact_input(
     input: &Input,
     out: &Path,
@@ -130,13 +134,15 @@ fn compact_input(
         let file = target.require_file();
         file.map_err(|error| Error::new(error).hint(Hint::SaveIntoStream))?;
     }
-    let on = target.file().map(Filesystem::of);
+
+    let filesystem = target.file().map(Filesystem::of);
     let source_bytes = input.db()?.size_bytes();
     let output = Output::new(target, options.dry_run);
     let ((written, verification), kept_backup) = Replacement::of(input, None, &options.reading)
-        .write(&output, progress, || write(input, target, stream, options, progress))?;
+        .write(&output, progress, || verify_and_write(input, target, stream, options, progress))?;
+
     let files = vec![(out.to_path_buf(), written.bytes)];
-    let planned = Planned::new(files, Space::of(on.iter().map(|on| (on, written.bytes))));
+    let planned = Planned::new(files, Space::of(filesystem.iter().map(|fs| (fs, written.bytes))));
     let revisions = input.revisions()?;
     if options.dry_run {
         planned.check()?;
@@ -159,7 +165,7 @@ fn compact_input(
 }
 
 /// Verifies `input` and, unless this is a dry run, writes the file or `stream`.
-fn write(
+fn verify_and_write(
     input: &Input,
     target: &Target,
     stream: Option<File>,
@@ -170,25 +176,30 @@ fn write(
     let scratch = if options.dry_run { None } else { scratch(target.file()) };
     let verify = || {
         let verification = verified(input, &input.image(), scratch.as_ref(), progress)?;
-        require_no_gap_in_history(&verification, options).map(|()| verification)
+        refuse_history_gap(&verification, options).map(|()| verification)
     };
-    // Compacting the history reads records right away, and what went into a stream cannot be taken back, so the input
-    // must be verified first. Otherwise the file is written while the input is being verified.
-    let first = options.revision.is_some() || options.dry_run || stream.is_some();
-    let before = first.then(verify).transpose()?;
+    // Compacting the history reads records right away, and what went into a stream cannot be taken
+    // back, so the input must be verified first. Otherwise the file is written while the input is
+    // being verified.
+    let must_verify_first = options.revision.is_some() || options.dry_run || stream.is_some();
+    let early_verification = must_verify_first.then(verify).transpose()?;
+
     let space = match KeySpace::open(&Store::new(db)) {
         Ok(space) => space,
         // The verification describes the damage in more detail.
-        Err(error) if before.is_none() => return Err(verify().err().unwrap_or(error.into())),
+        Err(error) if early_verification.is_none() => {
+            return Err(verify().err().unwrap_or(error.into()));
+        }
         Err(error) => return Err(error.into()),
     };
-    let rewrite = rewrite(db, &space, options.revision, progress)?;
+    let rewrite = prepare_rewrite(db, &space, options.revision, progress)?;
     let form = if input.is_snapshot() { Form::Snapshot } else { Form::Db };
     let read_back = if options.read_back { ReadBack::All } else { ReadBack::Ends };
     let write = |progress: &dyn Progress| {
         snapshot::compact_file(&rewrite, form, target.given(), read_back, progress)
     };
-    match (before, stream) {
+
+    match (early_verification, stream) {
         (Some(verification), Some(mut stream)) => {
             let written = snapshot::compact_stream(&rewrite, &mut stream, progress);
             let written = written.map_err(|error| Error::new(error).at(target.given()))?;
@@ -196,7 +207,7 @@ fn write(
             Ok((written, verification))
         }
         (Some(verification), None) if options.dry_run => {
-            Ok((measured(&rewrite, form, progress)?, verification))
+            Ok((measure(&rewrite, form, progress)?, verification))
         }
         (Some(verification), None) => {
             Ok((input.publish(write(progress)?, progress)?, verification))
@@ -208,7 +219,9 @@ fn write(
     }
 }
 
-fn require_no_gap_in_history(verification: &Verification, options: &Options) -> Result<(), Error> {
+/// Refuses a history with a gap from a repair, unless the history is compacted too. Only the
+/// repaired page explains the gap, so in a rewritten db it would be damage.
+fn refuse_history_gap(verification: &Verification, options: &Options) -> Result<(), Error> {
     if options.revision.is_some() || !verification.has_gap_from_repair() {
         return Ok(());
     }
@@ -217,8 +230,9 @@ fn require_no_gap_in_history(verification: &Verification, options: &Options) -> 
     ))
 }
 
-/// Prepares a rewrite of `db` that keeps all records, or that compacts the history to revision `to`.
-fn rewrite<'a>(
+/// Prepares a rewrite of `db` that keeps all records, or that compacts the history to revision
+/// `to`.
+fn prepare_rewrite<'a>(
     db: Db<'a>,
     space: &KeySpace<'a>,
     to: Option<i64>,
@@ -231,7 +245,7 @@ fn rewrite<'a>(
 }
 
 /// Computes the size of the file without writing it.
-fn measured(
+fn measure(
     rewrite: &Rewrite<'_>,
     form: Form,
     progress: &dyn Progress,

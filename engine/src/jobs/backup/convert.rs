@@ -18,13 +18,13 @@ use crate::{
 };
 
 /// How many bytes are written at a time.
-const STEP: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// How to convert.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// How the input is read. Options about a log have no effect.
+    /// How the input is read. Options about the WAL have no effect.
     pub reading: member::Options,
     /// Whether to compress and encrypt the output.
     pub packing: Packing,
@@ -32,9 +32,10 @@ pub struct Options {
     pub dry_run: bool,
 }
 
-/// Verifies the snapshot or db file at `path`, which may be compressed or encrypted, and writes the same bytes to `out`. A
-/// new manifest has the modification time of the input as its creation time, so an old backup keeps its age. If both files are
-/// encrypted, the input's certificate and configuration bundle is encrypted for the new recipients too.
+/// Verifies the snapshot or db file at `path`, which may be compressed or encrypted, and writes the
+/// same bytes to `out`. A new manifest has the modification time of the input as its creation time,
+/// so an old backup keeps its age. If both files are encrypted, the input's certificate and
+/// configuration bundle is encrypted for the new recipients too.
 ///
 /// # Errors
 /// If the input is a directory, and as [`save`](save::save).
@@ -45,13 +46,14 @@ pub fn convert(
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
     refuse_moment(&options.reading)?;
-    let no_file = || {
+    let refuse_directory = || {
         let message = "only a file can be converted: for a data dir, save a snapshot instead";
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
     if path.is_dir() {
-        return no_file();
+        return refuse_directory();
     }
+
     let Options { reading, packing, dry_run } = options.clone();
     let options = save::Options {
         reading: reading.with_only_file_access_options(),
@@ -59,93 +61,111 @@ pub fn convert(
         dry_run,
         ..save::Options::default()
     };
-    let order = SaveJob::new(&sources(path, &options.reading), out, &options, progress)?;
+    let job = SaveJob::new(&sources(path, &options.reading), out, &options, progress)?;
     let modified = || reading.unpacking.file_metadata(path).ok()?.map(|file| file.modified);
     let created: Option<Time> = options.packing.created.or_else(modified);
+
     Input::open_and_run_without_retry(path, &options.reading, progress, |input| {
         if input.located().db != path {
-            return no_file();
+            return refuse_directory();
         }
-        order.refuse_upload_of_decrypted(input)?;
-        let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
-        let saved = order.replace(order.replacement(input, None), || {
+        job.refuse_upload_of_decrypted(input)?;
+        let read_provenance = || SnapshotProvenance::of(input, &options.reading, created, progress);
+        let saved = job.replace(job.replacement(input, None), || {
             if let Some((written, verification)) =
-                compress_if_plain_snapshot_to_file(&order, input, &origin)?
+                compress_plain_snapshot(&job, input, &read_provenance)?
             {
-                return order.finish(input, &written, verification);
+                return job.finish(input, &written, verification);
             }
             let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
-            let written = copy(&order, input, verification.file_hasher.as_ref().into(), &origin)?;
-            order.finish(input, &written, verification)
+            let written = copy_bytes(
+                &job,
+                input,
+                verification.file_hasher.as_ref().into(),
+                &read_provenance,
+            )?;
+            job.finish(input, &written, verification)
         })?;
-        Ok(order.with_node_files_of_input(path, input, saved))
+        Ok(job.copy_node_files(path, input, saved))
     })
 }
 
-/// Compresses a plain snapshot to a file, and checks its digest meanwhile: if the digest came first, all cores but one would wait.
-/// Returns `None` for other work, such as a stream, whose bytes cannot be taken back.
-pub(super) fn compress_if_plain_snapshot_to_file(
-    order: &SaveJob<'_>,
+/// Compresses a plain snapshot to a file, and checks its digest meanwhile: if the digest came
+/// first, all cores but one would wait. Returns `None` for any other input or output, such as a
+/// stream, whose bytes cannot be taken back.
+pub(super) fn compress_plain_snapshot(
+    job: &SaveJob<'_>,
     input: &Input,
-    origin: ReadProvenance<'_>,
+    read_provenance: ReadProvenance<'_>,
 ) -> Result<Option<(WrittenSnapshot, Verification)>, Error> {
-    let (SaveJob { destination: outlet, options, zstd_level: level, .. }, image) =
-        (order, input.image());
-    let packs_a_file =
-        level.is_some() && outlet.output.file.is_some() && !options.dry_run && !options.compact;
+    let (SaveJob { destination, options, zstd_level, .. }, image) = (job, input.image());
+    let packs_a_file = zstd_level.is_some()
+        && destination.output.file.is_some()
+        && !options.dry_run
+        && !options.compact;
     let is_plain = input.manifest().is_none() && image.behind() == 0;
     let Some(trailer) =
         snapshot::carried_digest(&image, &input.db()?).filter(|_| packs_a_file && is_plain)
     else {
         return Ok(None);
     };
-    let verify = |image| verified(input, &image, scratch(None).as_ref(), order.progress);
-    let done = verify(image.skipping_checksum()).and_then(|verification| {
+
+    let verify = |image| verified(input, &image, scratch(None).as_ref(), job.progress);
+    let result = verify(image.skipping_checksum()).and_then(|verification| {
         Ok(Some((
-            copy(order, input, KnownSha256::UncheckedTrailer(trailer), origin)?,
+            copy_bytes(job, input, KnownSha256::UncheckedTrailer(trailer), read_provenance)?,
             verification,
         )))
     });
-    // Only the whole verification describes all damage.
-    done.map_err(|error| verify(image).err().unwrap_or(error))
+    // After a failure, verify again with the checksum, because only that describes all damage.
+    result.map_err(|error| verify(image).err().unwrap_or(error))
 }
 
-/// Writes all bytes of a verified input.
-pub(crate) fn copy(
-    order: &SaveJob<'_>,
+/// Writes all bytes of a verified input to the job's destination, compressed if the job has a zstd
+/// level. `known_sha256` saves hashing them again.
+pub(crate) fn copy_bytes(
+    job: &SaveJob<'_>,
     input: &Input,
-    known: KnownSha256<'_>,
-    origin: ReadProvenance<'_>,
+    known_sha256: KnownSha256<'_>,
+    read_provenance: ReadProvenance<'_>,
 ) -> Result<WrittenSnapshot, Error> {
-    let (SaveJob { destination: outlet, options, .. }, progress) = (order, order.progress);
+    let (SaveJob { destination, options, .. }, progress) = (job, job.progress);
     let snapshot_bytes = input.bytes().len() as u64;
-    let (bytes, file_digest) = match order.zstd_level {
+    let (bytes, file_digest) = match job.zstd_level {
         _ if options.dry_run => (snapshot_bytes, None),
         Some(level) => {
-            let contents = (Contents::File { bytes: input.bytes(), sha256: None }, known);
-            let stored =
-                options.packing.write(level, (input, origin()?), contents, outlet, progress)?;
+            let contents = (Contents::File { bytes: input.bytes(), sha256: None }, known_sha256);
+            let stored = options.packing.write(
+                level,
+                (input, read_provenance()?),
+                contents,
+                destination,
+                progress,
+            )?;
             (stored.bytes, stored.file_digest)
         }
         None => {
-            outlet.space_requirement(order.output_filesystem.as_ref(), snapshot_bytes).check()?;
+            destination
+                .space_requirement(job.output_filesystem.as_ref(), snapshot_bytes)
+                .check()?;
             progress.begin("write", snapshot_bytes);
-            let written = outlet.write(input, snapshot_bytes, progress, |out| {
-                input.bytes().chunks(STEP).try_for_each(|step| {
+            let written = destination.write(input, snapshot_bytes, progress, |out| {
+                input.bytes().chunks(CHUNK_BYTES).try_for_each(|chunk| {
                     progress.go_on()?;
-                    progress.advance(step.len() as u64);
-                    out.write_all(step).map_err(snapshot::Error::Stream)
+                    progress.advance(chunk.len() as u64);
+                    out.write_all(chunk).map_err(snapshot::Error::Stream)
                 })
             });
             let bytes = written?.1;
-            match known {
-                KnownSha256::Hashed(hashed) => (bytes, Some(hashed.digest())),
+            match known_sha256 {
+                KnownSha256::Hashed(hasher) => (bytes, Some(hasher.digest())),
                 KnownSha256::Nothing | KnownSha256::UncheckedTrailer(_) => {
                     (bytes, Some(Digest::of(input.bytes())))
                 }
             }
         }
     };
+
     let digest = match input.image().trailer() {
         Trailer::Present(digest) => Some(digest),
         Trailer::Absent | Trailer::Odd { .. } => None,

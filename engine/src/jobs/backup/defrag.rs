@@ -1,7 +1,8 @@
-//! Writes the defragmented copy of a member's db. The caller locks the db, and replaces it with the copy.
+//! Writes the defragmented copy of a member's db. The caller locks the db, and replaces it with the
+//! copy.
 //!
-//! The copy has every bucket and record of the db file. No WAL is applied, because its last entries may be uncommitted: only
-//! the member's cluster can decide which of them to apply.
+//! The copy has every bucket and record of the db file. No WAL is applied, because its last entries
+//! may be uncommitted: only the member's cluster can decide which of them to apply.
 
 use std::path::{Path, PathBuf};
 
@@ -58,11 +59,13 @@ pub struct Defragmented {
     pub findings: Vec<Finding>,
 }
 
-/// Verifies the db of the data dir or member dir at `path`, and writes it without its free pages as the new file `out`. That
-/// file appears only after it was synced, read back completely and compared with the db.
+/// Verifies the db of the data dir or member dir at `path`, and writes it without its free pages as
+/// the new file `out`. That file appears only after it was synced, read back completely and
+/// compared with the db.
 ///
 /// # Errors
-/// If `path` is no member, its db is damaged or changes meanwhile, or `out` exists or cannot be written.
+/// If `path` is no member, its db is damaged or changes meanwhile, or `out` exists or cannot be
+/// written.
 pub fn write_copy(
     path: &Path,
     out: &Path,
@@ -77,6 +80,7 @@ pub fn write_copy(
     if !options.dry_run && Target::find(out)?.replaces() {
         return Err(Error::new(Cause::Option("the file already exists".into())).at(out));
     }
+
     let reading = member::Options { no_wal: true, ..member::Options::new(options.access) };
     Input::open_and_run_without_retry(path, &reading, progress, |input| {
         copy_db(input, out, options, progress)
@@ -87,6 +91,8 @@ pub fn write_copy(
     })
 }
 
+/// Verifies the db file of `input` while it writes the copy. A dry run only measures the copy, and
+/// checks that it would fit.
 fn copy_db(
     input: &Input,
     out: &Path,
@@ -109,6 +115,7 @@ fn copy_db(
         let (staged, verification) = write_while_verifying(progress, write, verify)?;
         (input.publish(staged?, progress)?.bytes, verification)
     };
+
     let (meta, _) = MetaRecords::read(&Store::new(db))?;
     let revision = input.revisions()?.current;
     input.check()?;

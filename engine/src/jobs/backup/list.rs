@@ -73,6 +73,7 @@ pub struct Backup {
     /// Whether a tar with the files of its node lies beside it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub node_files: bool,
+    /// Its manifest, if it is a compressed snapshot.
     #[serde(skip)]
     pub(super) facts: Option<Facts>,
     /// Whether its content is not etcd's.
@@ -80,11 +81,11 @@ pub struct Backup {
     is_other: bool,
 }
 
-/// Everything on a shelf.
+/// Everything in a directory of backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Listed {
-    /// The backups, also ruined ones, the oldest first.
+    /// The backups, including damaged ones, the oldest first.
     pub backups: Vec<Backup>,
     /// All other files.
     pub companions: Vec<Companion>,
@@ -98,8 +99,9 @@ pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Ve
     Ok(shelf(dir, options, progress)?.backups)
 }
 
-/// Accounts for every file in `dir` and its subfolders. Of a compressed snapshot, it only reads the manifest. Other backups
-/// are read completely, unless they are in an object store.
+/// Lists every file in `dir` and its subfolders, as a backup or as a companion. Of a compressed
+/// snapshot, only the manifest is read. Other backups are read completely, unless they are in an
+/// object store.
 ///
 /// # Errors
 /// If the directory or the state file cannot be read. A backup that cannot be read is not an error.
@@ -108,7 +110,8 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
     let Shelf { items, mut companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
-    let tars = set_of(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
+    let bundles = set_of(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
+
     let mut backups = Vec::new();
     for item in &items {
         let (file, mut backup) = (&item.file, Backup::by_manifest(item, reading, progress)?);
@@ -119,21 +122,24 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
             backup.read_content(&item.reading(reading), progress)?;
         }
         backup.damaged |= item.role == Role::Corrupt && backup.is_other;
-        // The size and the note belong to the file that the directory listed, which must be the one that was read.
+
+        // The size and the note in the state file belong to the file that the directory listed,
+        // which must be the one that was read.
         if !is_url(dir)
             && reading
                 .unpacking
                 .file_metadata(&file.path)
-                .is_ok_and(|now| now.is_some_and(|now| now != *file))
+                .is_ok_and(|found| found.is_some_and(|current| current != *file))
         {
             let (path, change) = (file.path.clone(), source::Change::Written);
-            backup.note(source::Error::Changed { path, change }.into())?;
+            backup.record_error(source::Error::Changed { path, change }.into())?;
         }
-        backup.node_files = tars.contains(&node_files_path_of(&file.path));
+        backup.node_files = bundles.contains(&node_files_path_of(&file.path));
         let note = state.note(file);
         backup.damaged |= note.damaged;
         backups.push((Backup { verified: note.verified, ..backup }, file.modified));
     }
+
     backups.stable_sort_by_key(|(backup, modified)| {
         (backup.time, backup.revision.unwrap_or(i64::MAX), *modified)
     });
@@ -177,39 +183,43 @@ impl Backup {
             |_, facts, kind| Ok(Some((facts.clone(), kind))),
         ) {
             Ok(None) => {}
-            Ok(Some(stated)) => {
-                let (facts, kind) = stated.answer;
+            Ok(Some(answered)) => {
+                let (facts, kind) = answered.answer;
                 (backup.kind, backup.time, backup.cluster_id) =
                     (Some(kind), facts.created, facts.cluster_id);
                 (backup.revision, backup.keys) = (Some(facts.revision), Some(facts.total_key));
                 backup.facts = Some(facts);
             }
-            Err(error) => backup.note(error)?,
+            Err(error) => backup.record_error(error)?,
         }
         Ok(backup)
     }
 
+    /// Reads the db of a backup without a manifest, to fill in its kind, revision and keys. Damage
+    /// that shows on the way is recorded.
     fn read_content(
         &mut self,
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        let read = match status(&self.path, reading, progress) {
-            Ok(read) => read,
-            Err(error) => return self.note(error),
+        let answered = match status(&self.path, reading, progress) {
+            Ok(answered) => answered,
+            Err(error) => return self.record_error(error),
         };
-        self.revision = read.committed.revision_committed;
-        (self.kind, self.keys) = read.answer.status.map(|one| (one.kind, one.total_key)).unzip();
-        let mut remarks = read.state.findings_about(Topic::Data);
+        self.revision = answered.committed.revision_committed;
+        (self.kind, self.keys) =
+            answered.answer.status.map(|status| (status.kind, status.total_key)).unzip();
+        let mut remarks = answered.state.findings_about(Topic::Data);
         self.damaged = self.kind.is_none()
-            || read.state.findings_about(Topic::Archive).next().is_some()
-            || read.state.lacking.is_some()
+            || answered.state.findings_about(Topic::Archive).next().is_some()
+            || answered.state.lacking.is_some()
             || remarks.any(|it| it.severity == Severity::Damage || it.code == Code::Transit);
         Ok(())
     }
 
-    /// Records why the backup cannot be read. Only an interruption ends the job.
-    pub(super) fn note(&mut self, error: Error) -> Result<(), Error> {
+    /// Records why the backup cannot be read. Only an interruption is returned as an error, which
+    /// ends the job.
+    pub(super) fn record_error(&mut self, error: Error) -> Result<(), Error> {
         match error.kind() {
             ErrorKind::Interrupted => return Err(error),
             // The key is missing, but the survey found the file too short for a backup.

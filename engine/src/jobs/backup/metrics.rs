@@ -1,4 +1,5 @@
-//! Writes the result of a backup or a verification for the textfile collector of Prometheus' node exporter.
+//! Writes the result of a backup or a verification for the textfile collector of Prometheus' node
+//! exporter.
 
 use std::{
     fs,
@@ -14,10 +15,11 @@ use crate::{
     jobs::writing::{OutputKind, file_target, write_small},
 };
 
-/// The exporter usually runs as another user.
-const MODE: u32 = 0o644;
-/// Name and help of the metrics about the last snapshot that was saved. A failure keeps their values.
-const OF_SUCCESS: [(&str, &str); 4] = [
+/// The permissions of the file. The exporter usually runs as another user.
+const FILE_MODE: u32 = 0o644;
+/// Name and help of the metrics about the last snapshot that was saved. A failure keeps their
+/// values.
+const SNAPSHOT_GAUGES: [(&str, &str); 4] = [
     ("last_success_timestamp_seconds", "Time when the last snapshot was saved."),
     ("size_bytes", "Stored size of the last snapshot."),
     ("revision", "Revision of the last snapshot."),
@@ -40,7 +42,7 @@ pub struct Counts {
     pub failed_rehearsals: Option<usize>,
 }
 
-/// A checked file for the metrics of a backup that has begun.
+/// The metrics file of a backup or a verification that is in progress.
 #[derive(Debug)]
 pub struct Metrics {
     target: Target,
@@ -51,7 +53,8 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Checks `file` and starts the clock. `sources` are the paths of the input, and `out` is that of the snapshot.
+    /// Checks `file` and starts the clock. `sources` are the paths of the input, and `out` is that
+    /// of the snapshot.
     ///
     /// # Errors
     /// If the file cannot be written, or is the snapshot or a part of the input.
@@ -62,11 +65,11 @@ impl Metrics {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let target = file_target(sources, file, OutputKind::Metrics, progress)?;
-        let place = |target: &Target| {
+        let real_path = |target: &Target| {
             let file = target.file()?;
             Some(crate::base::staging::parent(file).canonicalize().ok()?.join(file.file_name()?))
         };
-        if Target::find(out).is_ok_and(|out| place(&out) == place(&target)) {
+        if Target::find(out).is_ok_and(|out| real_path(&out) == real_path(&target)) {
             let message = "the metrics would replace the snapshot: choose a different metrics file";
             return Err(Error::new(Cause::Option(message.into())).at(file));
         }
@@ -79,7 +82,8 @@ impl Metrics {
         })
     }
 
-    /// Adds a label to every series. The exporter drops a series that two files have, so each backup on a node needs its own labels.
+    /// Adds a label to every series. The exporter drops a series that two files have, so each
+    /// backup on a node needs its own labels.
     ///
     /// # Errors
     /// If Prometheus does not allow the name, the name was given before, or the value is empty.
@@ -87,7 +91,8 @@ impl Metrics {
         self.labels.add(name, value)
     }
 
-    /// Adds what a backup found in its folder: the `falls` of the revision, and the backups that count for no rule. `None` is unknown.
+    /// Records what a backup found in its folder: how often the revision `falls` from one backup to
+    /// a later one, and how many backups count towards no retention rule. `None` means unknown.
     pub fn folder(&mut self, falls: Option<usize>, uncounted: Option<usize>) {
         (self.falls, self.uncounted) = (falls, uncounted);
     }
@@ -112,18 +117,22 @@ impl Metrics {
             Some(Saved { bytes, revision, keys, .. }) => {
                 [now, bytes.to_string(), revision.to_string(), keys.to_string()].map(Some)
             }
+            // Without a good snapshot, keep the values of the last successful run.
             None => {
-                let before = fs::read_to_string(self.target.given()).unwrap_or_default();
-                OF_SUCCESS.map(|(name, _)| {
+                let old_text = fs::read_to_string(self.target.given()).unwrap_or_default();
+                SNAPSHOT_GAUGES.map(|(name, _)| {
                     let name = self.labels.series(&format!("etcdsnap_save_{name}")) + " ";
-                    before.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)
+                    old_text.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)
                 })
             }
         };
-        let of_run = self.of_run("Whether the last run saved a snapshot.", is_success);
-        let of_success =
-            OF_SUCCESS.into_iter().zip(values).filter_map(|(about, value)| Some((about, value?)));
-        let of_folder = [
+
+        let run_gauges = self.run_gauges("Whether the last run saved a snapshot.", is_success);
+        let snapshot_gauges = SNAPSHOT_GAUGES
+            .into_iter()
+            .zip(values)
+            .filter_map(|(gauge, value)| Some((gauge, value?)));
+        let folder_gauges = [
             (
                 (
                     "revision_falls",
@@ -139,14 +148,15 @@ impl Metrics {
                 self.uncounted,
             ),
         ];
-        let of_folder =
-            of_folder.into_iter().filter_map(|(about, count)| Some((about, count?.to_string())));
+        let folder_gauges = folder_gauges
+            .into_iter()
+            .filter_map(|(gauge, count)| Some((gauge, count?.to_string())));
         write_small(
             &self.target,
             self.labels
-                .text("save", of_run.into_iter().chain(of_success).chain(of_folder))
+                .text("save", run_gauges.into_iter().chain(snapshot_gauges).chain(folder_gauges))
                 .as_bytes(),
-            MODE,
+            FILE_MODE,
         )
     }
 
@@ -155,7 +165,7 @@ impl Metrics {
     /// # Errors
     /// If the file cannot be written.
     pub fn finish_verify(self, counts: Option<Counts>, is_success: bool) -> Result<(), Error> {
-        let counted = counts.into_iter().flat_map(|counts| {
+        let count_gauges = counts.into_iter().flat_map(|counts| {
             [
                 (("sound_backups", "Backups without damage."), Some(counts.sound)),
                 (("damaged_backups", "Backups that are damaged."), Some(counts.damaged)),
@@ -173,18 +183,21 @@ impl Metrics {
                 ),
             ]
         });
-        let counted = counted.filter_map(|(about, count)| Some((about, count?.to_string())));
-        let of_run = self.of_run("Whether the last run found no problems.", is_success);
-        self.write("verify", of_run.into_iter().chain(counted))
+        let count_gauges =
+            count_gauges.filter_map(|(gauge, count)| Some((gauge, count?.to_string())));
+        let run_gauges = self.run_gauges("Whether the last run found no problems.", is_success);
+        self.write("verify", run_gauges.into_iter().chain(count_gauges))
     }
 
-    fn of_run(
+    /// Returns the gauges that every run has: whether it succeeded, when it ended, and how long it
+    /// took.
+    fn run_gauges(
         &self,
-        success: &'static str,
+        success_help: &'static str,
         is_success: bool,
     ) -> [((&'static str, &'static str), String); 3] {
         [
-            (("success", success), u8::from(is_success).to_string()),
+            (("success", success_help), u8::from(is_success).to_string()),
             (
                 ("last_run_timestamp_seconds", "When the last run ended."),
                 Time::from(SystemTime::now()).seconds().to_string(),
@@ -206,7 +219,7 @@ impl Metrics {
         write_small(
             &Target::find(self.target.given())?,
             self.labels.text(job, gauges).as_bytes(),
-            MODE,
+            FILE_MODE,
         )
     }
 }
@@ -216,12 +229,14 @@ impl Metrics {
 pub(crate) struct Labels(Vec<(String, String)>);
 
 impl Labels {
+    /// Adds a label, with its value escaped. Fails if the name is invalid or taken, or the value is
+    /// empty.
     pub fn add(&mut self, name: &str, value: &str) -> Result<(), Error> {
-        let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        let is_valid_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
             && name.starts_with(|first: char| !first.is_ascii_digit())
             && !name.starts_with("__");
         let why = match () {
-            () if !is_name => {
+            () if !is_valid_name => {
                 "has an invalid name: use only letters, digits and underscores, and do not start with a digit or two underscores"
             }
             () if self.0.iter().any(|(other, _)| other == name) => "was passed twice",
@@ -237,7 +252,7 @@ impl Labels {
         Err(Cause::Option(format!("the label {name:?} {why}").into()).into())
     }
 
-    /// The name of a metric with the labels, in a fixed order.
+    /// Returns the metric `name` followed by the labels, which are sorted.
     fn series(&self, name: &str) -> String {
         let mut labels =
             Vec::from_iter(self.0.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
@@ -245,6 +260,7 @@ impl Labels {
         if labels.is_empty() { name.to_owned() } else { format!("{name}{{{}}}", labels.join(",")) }
     }
 
+    /// Formats `gauges` in Prometheus' text format. Their names get the prefix `etcdsnap_{job}_`.
     pub fn text<'g>(
         &self,
         job: &str,

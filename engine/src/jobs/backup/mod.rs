@@ -1,4 +1,8 @@
-//! Jobs that take, verify, convert and shelve backups.
+//! Jobs that take, verify, convert, list and prune backups.
+//!
+//! A *shelf* is a directory, or a prefix in an object store, that holds backups. *Node files* are
+//! the certificates and configuration of a kubeadm node, which are saved in an encrypted tar, the
+//! *bundle*, beside a backup.
 
 mod agreement;
 pub(super) mod catalog;

@@ -1,4 +1,7 @@
-//! Says which moments of a continuous archive can be restored, and verifies it.
+//! Says which moments (points in time) of a continuous archive can be restored, and verifies it.
+//!
+//! An archive consists of *runs* of the archiver. Each run has *bases*, which are snapshots, and
+//! *pieces*, which are chunks of the WAL entries that follow them.
 
 use std::{
     path::{Path, PathBuf},
@@ -30,7 +33,12 @@ use crate::{
     keyspace::snapshot::Verification,
 };
 
-/// The moments of an archive.
+/// How often an archive that seems damaged is scanned again.
+const MAX_RESCANS: usize = 3;
+/// How often a folder is listed again because one of its WAL chunks has disappeared.
+const MAX_RELISTINGS: usize = 5;
+
+/// The contents of a continuous archive, and the points in time that it can restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase", tag = "kind", rename = "archive")]
 #[non_exhaustive]
@@ -44,7 +52,7 @@ pub struct Moments {
     pub encrypted: bool,
     /// Number of base snapshots.
     pub bases: u64,
-    /// Number of pieces of the log.
+    /// Number of WAL chunks.
     pub pieces: u64,
     /// The length of all files.
     pub bytes: u64,
@@ -55,7 +63,7 @@ pub struct Moments {
     pub findings: Vec<Finding>,
 }
 
-/// A time of which every moment can be restored.
+/// A period in which every point in time can be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -63,7 +71,7 @@ pub struct Span {
     /// The folder of its run, which is an input too.
     #[serde(serialize_with = "json::path")]
     pub run: PathBuf,
-    /// A restore of the cluster begins the next history.
+    /// The number of its timeline. A restore of the cluster begins the next one.
     pub history: u64,
     /// The cluster.
     pub cluster_id: ClusterId,
@@ -90,7 +98,7 @@ impl std::fmt::Display for Span {
 }
 
 impl Moments {
-    /// Whether no file is known to be damaged or missing.
+    /// Returns whether no file is known to be damaged or missing.
     pub fn is_sound(&self) -> bool {
         self.findings.iter().all(|finding| finding.severity != Severity::Damage)
     }
@@ -110,19 +118,21 @@ pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Resul
             series => series.map_err(archive_error_at(path))?,
         },
     };
-    let mut moments = Survey { reading, reads: false, progress }.of(path)?;
-    let of_packing = series.iter().flat_map(|series| &series.unpack_findings);
-    moments.findings.extend(of_packing.filter(|it| it.severity == Severity::Damage).cloned());
+    let mut moments =
+        Survey { reading, checks_content: false, progress }.scan_until_stable(path)?;
+    let unpack_findings = series.iter().flat_map(|series| &series.unpack_findings);
+    moments.findings.extend(unpack_findings.filter(|it| it.severity == Severity::Damage).cloned());
     Ok(moments)
 }
 
-/// Checks every file. With the key, it also replays the entries from base to base, and verifies each state.
+/// Checks every file of the archive at `path`. With the decryption key, it also replays the entries
+/// from base to base, and verifies each state.
 pub(super) fn verify_continuous_archive(
     path: &Path,
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    let found = Survey { reading, reads: true, progress }.of(path)?;
+    let found = Survey { reading, checks_content: true, progress }.scan_until_stable(path)?;
     let mut verification = Verification::default();
     let is_sound = found.is_sound();
     let files = format!(
@@ -136,7 +146,9 @@ pub(super) fn verify_continuous_archive(
     if !is_sound {
         return Ok(verification);
     }
-    let (mut states, mut failed) = (Some(0), Vec::new());
+
+    // The count becomes `None` if a base cannot be decrypted.
+    let (mut replayed_bases, mut findings) = (Some(0), Vec::new());
     let runs = list_archive_runs(path, &reading.unpacking).map_err(archive_error_at(path))?;
     let clocks = Arc::new(
         ArchiverClockJumps::read(&runs, true, &reading.unpacking)
@@ -145,45 +157,51 @@ pub(super) fn verify_continuous_archive(
     for run in &runs {
         let starts = ReplayStart::list_for_run(run, reading)
             .map_err(|error| explain_open_error(path, error))?;
-        for (place, start) in starts.iter().enumerate() {
-            let why = match replay(
+        for (position, start) in starts.iter().enumerate() {
+            let problem = match check_replay(
                 &ReplayStart { archiver_clock_jumps: Arc::clone(&clocks), ..start.clone() },
-                starts.get(place + 1).map(|next| &next.base_snapshot),
-                &mut failed,
+                starts.get(position + 1).map(|next| &next.base_snapshot),
+                &mut findings,
                 reading,
                 progress,
             ) {
                 Err(error) if matches!(error.archive(), Some(archive::Error::NoIdentity)) => {
-                    states = None;
+                    replayed_bases = None;
                     continue;
                 }
                 Err(error) if error.kind() == ErrorKind::Damage => Ok(Some(format!("{error:?}"))),
-                why => why,
+                problem => problem,
             };
             // The writer may have removed an old base meanwhile.
-            if matches!(why, Ok(None))
+            if matches!(problem, Ok(None))
                 || !matches!(
                     reading.unpacking.file_metadata(&start.base_snapshot.path(run)),
                     Ok(None)
                 )
             {
-                failed.extend(why?.map(lost));
-                states = states.map(|states| states + 1);
+                findings.extend(problem?.map(loss_finding));
+                replayed_bases = replayed_bases.map(|count| count + 1);
             }
         }
     }
-    let detail = match states {
-        Some(states) => {
-            format!("the WAL entries after {}", counted(states, "base snapshot", "base snapshots"))
+
+    let detail = match replayed_bases {
+        Some(replayed_bases) => {
+            format!(
+                "the WAL entries after {}",
+                counted(replayed_bases, "base snapshot", "base snapshots")
+            )
         }
         None => "not replayed because no identity was specified for decryption".to_owned(),
     };
-    verification.add("replay", detail, failed);
+    verification.add("replay", detail, findings);
     Ok(verification)
 }
 
-/// Says why the entries from `start` do not lead to the `next` base.
-fn replay(
+/// Replays the entries from `start` up to the `next` base, or to their end, and verifies the
+/// resulting state. Returns the problem if the entries are damaged, or do not lead to the revision
+/// of `next`.
+fn check_replay(
     start: &ReplayStart,
     next: Option<&BaseSnapshot>,
     warnings: &mut Vec<Finding>,
@@ -194,45 +212,51 @@ fn replay(
     let (opened, reached) = start
         .replay(goal, reading, progress)
         .map_err(|error| explain_open_error(&start.archiver_run.path, error))?;
-    warnings.extend(reached.backwards_clock_warning.clone().map(doubtful));
+    warnings.extend(reached.backwards_clock_warning.clone().map(clock_warning));
     let state = Input::from(opened);
     verified(&state, &state.image(), scratch_for(&state).as_ref(), progress)?;
-    let other = next.filter(|next| {
+
+    let mismatched_base = next.filter(|next| {
         next.revision != reached.revision
             && next.origin != BaseSnapshotOrigin::SentAfterHashMismatch
     });
-    let differs = |next: &BaseSnapshot| {
+    let describe_mismatch = |next: &BaseSnapshot| {
         format!(
             "replaying the WAL entries before {} produces revision {}, which does not match that base snapshot",
             next.path(&start.archiver_run).display(),
             reached.revision
         )
     };
-    Ok(other.map(differs).filter(|_| reached.damage.is_none()).or(reached.damage))
+    Ok(mismatched_base
+        .map(describe_mismatch)
+        .filter(|_| reached.damage.is_none())
+        .or(reached.damage))
 }
 
-fn lost(message: String) -> Finding {
+fn loss_finding(message: String) -> Finding {
     Finding::damage(Code::ArchiveLost, Place::File, message)
 }
 
-fn doubtful(message: String) -> Finding {
+fn clock_warning(message: String) -> Finding {
     Finding::warning(Code::ArchiveClock, Place::File, message)
 }
 
+/// Finds the spans of an archive, and its damaged and missing files.
 struct Survey<'s> {
     reading: &'s Options,
     /// Whether to check the content of each file.
-    reads: bool,
+    checks_content: bool,
     progress: &'s dyn Progress,
 }
 
 impl Survey<'_> {
-    fn of(&self, path: &Path) -> Result<Moments, Error> {
-        let mut found = self.once(path)?;
-        // A listing beside the writer can miss files. Real damage stays the same.
-        for _ in 0..3 {
+    /// Scans the archive at `path` until it is sound, or two scans have the same findings. A
+    /// listing can miss files while the archiver writes, but real damage stays the same.
+    fn scan_until_stable(&self, path: &Path) -> Result<Moments, Error> {
+        let mut found = self.scan(path)?;
+        for _ in 0..MAX_RESCANS {
             if found.is_sound()
-                || std::mem::replace(&mut found, self.once(path)?).findings == found.findings
+                || std::mem::replace(&mut found, self.scan(path)?).findings == found.findings
             {
                 break;
             }
@@ -240,70 +264,91 @@ impl Survey<'_> {
         Ok(found)
     }
 
-    fn once(&self, path: &Path) -> Result<Moments, Error> {
+    /// Scans all runs once, and reports clock jumps, the gaps between spans, and a newest run
+    /// without an intact base.
+    fn scan(&self, path: &Path) -> Result<Moments, Error> {
         let mut found = Moments { path: path.to_owned(), format: FORMAT, ..Moments::default() };
         let runs =
             list_archive_runs(path, &self.reading.unpacking).map_err(archive_error_at(path))?;
-        runs.iter()
-            .try_for_each(|run| self.run(run, &mut found).map_err(archive_error_at(&run.path)))?;
+        runs.iter().try_for_each(|run| {
+            self.scan_run(run, &mut found).map_err(archive_error_at(&run.path))
+        })?;
         let clocks = ArchiverClockJumps::read(&runs, true, &self.reading.unpacking)
             .map_err(archive_error_at(path))?;
         found.findings.extend(
-            clocks.describe_clock_jumps(None).chain(describe_misordered_runs(&runs)).map(doubtful),
+            clocks
+                .describe_clock_jumps(None)
+                .chain(describe_misordered_runs(&runs))
+                .map(clock_warning),
         );
-        for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
+
+        for (earlier, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
             let why = match () {
-                () if one.history != next.history => "the cluster was restored or replaced",
-                () if one.run != next.run => {
+                () if earlier.history != next.history => "the cluster was restored or replaced",
+                () if earlier.run != next.run => {
                     "the member's WAL no longer contained the entries for that period when archiving resumed"
                 }
                 () => "a WAL chunk is lost",
             };
-            let message = format!("a gap from {} to {}: {why}", one.to, next.from);
+            let message = format!("a gap from {} to {}: {why}", earlier.to, next.from);
             found.findings.push(Finding::warning(Code::ArchiveGap, Place::File, message));
         }
+
         if found.spans.last().is_none_or(|span| runs.last().is_some_and(|run| run.path != span.run))
         {
             let newest = runs.last().map_or(path, |run| &run.path).display();
-            found.findings.push(lost(format!("{newest} has no intact base snapshot (if the archiver has just started, the first snapshot is still in progress)")));
+            found.findings.push(loss_finding(format!("{newest} has no intact base snapshot (if the archiver has just started, the first snapshot is still in progress)")));
         }
         Ok(found)
     }
 
-    fn run(&self, run: &WalArchiverRun, found: &mut Moments) -> Result<(), archive::Error> {
+    /// Adds the files, spans and findings of `run` to `found`. Each intact base starts a new span,
+    /// unless the previous span already reaches it.
+    fn scan_run(&self, run: &WalArchiverRun, found: &mut Moments) -> Result<(), archive::Error> {
         let unpacking = &self.reading.unpacking;
         let contents = run.contents(unpacking)?;
-        let mut all = Vec::new();
+        let mut pieces = Vec::new();
         for after in &contents.raft_index_before_each_wal_dir {
-            all.extend(self.folder(&run.folder_for_entries_after(*after))?);
+            pieces.extend(self.list_pieces(&run.folder_for_entries_after(*after))?);
         }
-        found.pieces += all.len() as u64;
-        found.bytes = all
+        found.pieces += pieces.len() as u64;
+        found.bytes = pieces
             .iter()
             .fold(found.bytes + contents.bytes, |sum, (piece, _)| sum.saturating_add(piece.bytes));
         let (sound, damaged): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|(_, is_sound)| *is_sound);
-        found.findings.extend(damaged.iter().map(|(piece, _)| lost(piece.damage_message())));
+            pieces.into_iter().partition(|(_, is_sound)| *is_sound);
+        found
+            .findings
+            .extend(damaged.iter().map(|(piece, _)| loss_finding(piece.damage_message())));
         let sound = group_by_covering_file(sound.into_iter().map(|(piece, _)| piece).collect());
-        let promised = contents
+
+        // The WAL entries should reach each index at which a base, a folder or a chunk begins.
+        let expected_indexes = contents
             .base_snapshots
             .iter()
             .map(|base| base.index)
             .chain(contents.raft_index_before_each_wal_dir.iter().copied());
-        let promised =
-            Vec::from_iter(promised.chain(sound.iter().map(|(piece, _)| piece.preceding_index)));
-        for (place, base) in contents.base_snapshots.iter().enumerate() {
+        let expected_indexes = Vec::from_iter(
+            expected_indexes.chain(sound.iter().map(|(piece, _)| piece.preceding_index)),
+        );
+        for (position, base) in contents.base_snapshots.iter().enumerate() {
             (found.bases, found.encrypted) = (found.bases + 1, base.is_encrypted);
-            match if self.reads { base.is_sound(run, unpacking, self.progress) } else { Ok(true) } {
+            match if self.checks_content {
+                base.is_sound(run, unpacking, self.progress)
+            } else {
+                Ok(true)
+            } {
                 Ok(true) => {}
                 Err(error) if !error.is_gone() => return Err(error),
                 _ => {
-                    found.findings.push(lost(format!("{} is damaged", base.path(run).display())));
+                    found
+                        .findings
+                        .push(loss_finding(format!("{} is damaged", base.path(run).display())));
                     continue;
                 }
             }
             if let (BaseSnapshotOrigin::SentAfterHashMismatch, Some(before)) =
-                (base.origin, contents.base_snapshots.get(place.wrapping_sub(1)))
+                (base.origin, contents.base_snapshots.get(position.wrapping_sub(1)))
             {
                 let message = format!(
                     "the data from {} to {} may be wrong: replaying the WAL chunks produced keys that do not match the member's keys",
@@ -318,47 +363,53 @@ impl Survey<'_> {
             {
                 continue;
             }
-            let span = span(run, base, sound.iter().map(|(piece, _)| piece));
-            let is_named = damaged.iter().any(|(piece, _)| {
+
+            let span = span_from_base(run, base, sound.iter().map(|(piece, _)| piece));
+            let is_reported = damaged.iter().any(|(piece, _)| {
                 (piece.preceding_index..piece.end.index).contains(&span.last_index)
             });
-            let next = promised.iter().filter(|index| **index > span.last_index && !is_named).min();
+            let next = expected_indexes
+                .iter()
+                .filter(|index| **index > span.last_index && !is_reported)
+                .min();
             found.findings.extend(
-                next.map(|next| lost(missing_entries_message(run, span.last_index, *next))),
+                next.map(|next| loss_finding(missing_entries_message(run, span.last_index, *next))),
             );
             found.spans.push(span);
         }
         Ok(())
     }
 
-    /// The pieces, and whether each is sound. If the writer merges one away, its successor is listed.
-    fn folder(&self, folder: &Path) -> Result<Vec<(ArchivedLogFile, bool)>, archive::Error> {
-        let (unpacking, mut known) = (&self.reading.unpacking, std::collections::HashMap::new());
-        let mut listings = 0..5;
+    /// Returns the WAL chunks in `folder`, and whether each is sound. If the archiver merges one
+    /// into a larger chunk meanwhile, the folder is listed again.
+    fn list_pieces(&self, folder: &Path) -> Result<Vec<(ArchivedLogFile, bool)>, archive::Error> {
+        let (unpacking, mut checked) = (&self.reading.unpacking, std::collections::HashMap::new());
+        let mut listings = 0..MAX_RELISTINGS;
         'listing: loop {
-            let mut all = Vec::new();
+            let mut pieces = Vec::new();
             for piece in list_archived_log_files(folder, unpacking)? {
                 self.progress.go_on()?;
-                let is_sound = match known.get(&piece.path) {
-                    _ if !self.reads => piece.has_expected_length,
+                let is_sound = match checked.get(&piece.path) {
+                    _ if !self.checks_content => piece.has_expected_length,
                     Some(is_sound) => *is_sound,
                     None => match piece.read_if_intact(unpacking) {
                         Err(error) if error.is_gone() && listings.next().is_some() => {
                             continue 'listing;
                         }
                         Err(error) if error.is_gone() => continue,
-                        read => *known.entry(piece.path.clone()).or_insert(read?.is_some()),
+                        read => *checked.entry(piece.path.clone()).or_insert(read?.is_some()),
                     },
                 };
-                all.push((piece, is_sound));
+                pieces.push((piece, is_sound));
             }
-            return Ok(all);
+            return Ok(pieces);
         }
     }
 }
 
-/// How far `pieces` lead from `base`.
-fn span<'p>(
+/// Returns the span that starts at `base`, and extends as far as `pieces` continue it without a
+/// gap.
+fn span_from_base<'p>(
     run: &WalArchiverRun,
     base: &BaseSnapshot,
     pieces: impl Iterator<Item = &'p ArchivedLogFile>,

@@ -1,4 +1,4 @@
-//! Gives a snapshot a name of its own in a folder that other runs write to as well.
+//! Generates an unused name for a snapshot in a folder that other runs write to as well.
 
 use std::{
     error::Error as _,
@@ -39,17 +39,15 @@ impl SaveJob<'_> {
         })
     }
 
-    /// The order for a file in this folder.
+    /// Returns a job that writes the file `name` in this job's output directory.
     pub(super) fn with_file_name(&self, name: GeneratedName) -> Result<Self, Error> {
         let out = self.destination.output.path.join(name.to_string());
-        Ok(Self {
-            reason_to_distrust_backup: name.suspect,
-            ..Self::new(&[], &out, self.options, self.progress)?
-        })
+        Ok(Self { suspect: name.suspect, ..Self::new(&[], &out, self.options, self.progress)? })
     }
 
-    /// Lets `write` save the snapshot as `name`. If that is taken, it dates the name a second later: the other file may be
-    /// encrypted to another key, or have the files of another node beside it. The manifest keeps the real time.
+    /// Calls `write` to save the snapshot as `name`. While that name is taken, its time is advanced
+    /// by a second, because the other file may be encrypted to another key, or have the files of
+    /// another node beside it. The manifest keeps the real time.
     pub(super) fn write_under_unused_name(
         &self,
         mut name: GeneratedName,
@@ -65,10 +63,11 @@ impl SaveJob<'_> {
             let is_in_directory = !is_url(&path) && path.symlink_metadata().is_ok();
             match (!is_in_directory).then(|| self.with_file_name(name)) {
                 None => {}
-                Some(Ok(order)) if order.destination.output.replaced => {}
-                // Another run took the name, and a third one pruned that file while it was examined.
+                Some(Ok(job)) if job.destination.output.replaced => {}
+                // Another run took the name, and a third one pruned that file while it was
+                // examined.
                 Some(Err(error)) if has_io_cause(&error, NotFound) && dir.is_dir() => {}
-                Some(order) => match order.and_then(|order| write(&order, taken_at)) {
+                Some(job) => match job.and_then(|job| write(&job, taken_at)) {
                     // Another run was faster.
                     Err(error) if has_io_cause(&error, AlreadyExists) || is_in_store() => {}
                     written => return written,
@@ -81,6 +80,7 @@ impl SaveJob<'_> {
     }
 }
 
+/// Whether `error` was caused by an I/O error of this `kind`, locally or in an object store.
 fn has_io_cause(error: &Error, kind: io::ErrorKind) -> bool {
     let cause = match error.archive() {
         Some(archive::Error::Io(error) | archive::Error::Store(error)) => Some(error),

@@ -1,4 +1,5 @@
-//! Saves a snapshot that a running member sends. The caller talks to the member; this job verifies and writes.
+//! Saves a snapshot that a running member sends. The caller talks to the member; this job verifies
+//! and writes.
 //!
 //! Create a [`Receiver`], and a [`Transfer`] for each attempt.
 
@@ -8,7 +9,7 @@ use serde::Serialize;
 
 pub use super::agreement::{Disagreement, Reading};
 use super::{
-    convert::copy,
+    convert::copy_bytes,
     save::{Options, SaveJob, Saved, WrittenSnapshot},
 };
 use crate::{
@@ -35,8 +36,9 @@ use crate::{
     keyspace::snapshot::{self, TRAILER},
 };
 
-/// The file is written in pieces of this size, and the disk gets each at once. One long sync at the end would delay the log of a
-/// member on the same disk, and a sync on the way would stall the stream.
+/// The file is written in pieces of this size, and writeback starts at once for each. One long sync
+/// at the end would delay the WAL of a member on the same disk, and a sync on the way would stall
+/// the stream.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// What a running member says about itself.
@@ -53,7 +55,8 @@ pub struct Sender {
     pub etcd_version: String,
     /// Its leader, or `None` if it has none.
     pub leader: Option<MemberId>,
-    /// The revision of the leader before the snapshot was requested, or `None` if the leader did not answer.
+    /// The revision of the leader before the snapshot was requested, or `None` if the leader did
+    /// not answer.
     pub leader_revision: Option<i64>,
     /// Whether it is a learner.
     pub is_learner: bool,
@@ -68,26 +71,30 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Orders the members of a cluster: the greatest is the best source of a snapshot.
+    /// Returns a key that orders the members of a cluster. The member with the greatest key is the
+    /// best source of a snapshot.
     pub fn health(&self) -> impl Ord + use<> {
-        let leads = self.leader == Some(self.member_id);
-        (!self.is_corrupt(), self.leader.is_some(), !self.is_learner, leads, self.applied_index)
+        let is_leader = self.leader == Some(self.member_id);
+        (!self.is_corrupt(), self.leader.is_some(), !self.is_learner, is_leader, self.applied_index)
     }
 
+    /// Whether this member reports a CORRUPT alarm about itself.
     fn is_corrupt(&self) -> bool {
         // Every member reports the alarms of all members.
-        let own = format!("memberID:{} ", self.member_id.0);
-        self.errors.iter().any(|one| one.contains(&own) && one.contains("CORRUPT"))
+        let own_id = format!("memberID:{} ", self.member_id.0);
+        self.errors.iter().any(|error| error.contains(&own_id) && error.contains("CORRUPT"))
     }
 
-    /// Why its data may be wrong, by what it and its peers report.
+    /// Returns why this member's data may be wrong, according to its own alarms and the revisions
+    /// of its peers.
     fn reported_damage(&self, peers: &PeerFacts) -> Option<Suspect> {
         let is_outvoted = peers.disagreement.as_ref().is_some_and(Disagreement::is_outvoted);
         self.is_corrupt().then_some(Suspect::Corrupt).or(is_outvoted.then_some(Suspect::Diverged))
     }
 
-    /// Why its snapshot at `revision` may lack acknowledged writes.
-    fn doubts(&self, revision: i64, peers: &PeerFacts) -> Vec<Finding> {
+    /// Returns a warning for each reason why this member's snapshot at `revision` may lack
+    /// acknowledged writes.
+    fn lag_warnings(&self, revision: i64, peers: &PeerFacts) -> Vec<Finding> {
         let disagreement = peers.disagreement.as_ref();
         let lag = match (self.leader, self.leader_revision) {
             // The revisions of members that have diverged say nothing about lag.
@@ -99,11 +106,12 @@ impl Sender {
             (Some(leader), None) => {
                 Some(format!("may be behind: its leader {leader} did not respond"))
             }
-            (_, Some(theirs)) => (theirs > revision).then(|| {
-                let lag = counted(theirs.abs_diff(revision), "revision", "revisions");
-                format!("lags {lag} behind its leader, which was at revision {theirs}")
+            (_, Some(leader_revision)) => (leader_revision > revision).then(|| {
+                let lag = counted(leader_revision.abs_diff(revision), "revision", "revisions");
+                format!("lags {lag} behind its leader, which was at revision {leader_revision}")
             }),
         };
+
         let learner = self
             .is_learner
             .then(|| "is a learner and may be behind, because the cluster commits writes without waiting for learners".to_owned());
@@ -148,11 +156,12 @@ pub struct Expected {
     pub sender: Sender,
 }
 
-/// A checked output for the snapshot of a running member.
+/// Receives the snapshot of a running member into an output that was checked beforehand.
 pub struct Receiver<'r>(SaveJob<'r>);
 
 impl<'r> Receiver<'r> {
-    /// Checks `out`, before anything is asked of a member. It may be a [shelf](super::save::is_shelf).
+    /// Checks `out`, before anything is asked of a member. It may be a
+    /// [shelf](super::save::is_shelf).
     ///
     /// # Errors
     /// If `out` cannot be written.
@@ -172,16 +181,15 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space.
     pub fn expect(&self, sender: Sender) -> Result<Expected, Error> {
-        let SaveJob { destination: outlet, output_filesystem, zstd_level: level, options, .. } =
-            &self.0;
-        let planned = outlet.space_requirement(
+        let SaveJob { destination, output_filesystem, zstd_level, options, .. } = &self.0;
+        let planned = destination.space_requirement(
             output_filesystem.as_ref(),
             sender.db_bytes.saturating_add(TRAILER as u64),
         );
-        if level.is_none() && !options.compact {
+        if zstd_level.is_none() && !options.compact {
             planned.check()?;
         }
-        Ok(Expected { output: outlet.output.clone(), planned, sender })
+        Ok(Expected { output: destination.output.clone(), planned, sender })
     }
 
     /// Begins an attempt. If it is dropped before it has finished, it leaves nothing behind.
@@ -189,37 +197,38 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space, or no file can be created.
     pub fn begin(&self, sender: Sender) -> Result<Transfer<'_>, Error> {
-        let (order, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
-        let is_plain =
-            order.zstd_level.is_none() && !order.options.compact && !order.options.read_back;
+        let (job, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
+        let is_plain = job.zstd_level.is_none() && !job.options.compact && !job.options.read_back;
         let file = match output.file.filter(|_| is_plain) {
-            Some(_) => Landing::Output(Stage::file(&output.path)?, Vec::new()),
+            Some(_) => ReceiveFile::Output(Stage::file(&output.path)?, Vec::new()),
             None => {
-                let spool = order.options.reading.unpacking.spool();
+                let spool = job.options.reading.unpacking.spool();
                 let spool =
                     spool.and_then(|mut spool| spool.reserve(sender.db_bytes).map(|()| spool));
-                Landing::Temporary(spool.map_err(archive_error_at(&output.path))?)
+                ReceiveFile::Temporary(spool.map_err(archive_error_at(&output.path))?)
             }
         };
-        order.progress.begin("receive", sender.db_bytes);
-        let time = order.options.packing.creation_time_or_now();
+
+        job.progress.begin("receive", sender.db_bytes);
+        let time = job.options.packing.creation_time_or_now();
         Ok(Transfer {
-            order,
+            job,
             time,
             sender,
             peers: PeerFacts::default(),
             file,
             hasher: Sha256Hasher::default(),
-            last: Vec::new(),
+            tail: Vec::new(),
             bytes: 0,
         })
     }
 }
 
 /// The file into which a snapshot is received.
-enum Landing {
-    /// The output itself, under a temporary name, and the bytes that it still lacks.
+enum ReceiveFile {
+    /// The output itself, under a temporary name, and the buffer of bytes that are not written yet.
     Output(Stage, Vec<u8>),
+    /// A temporary file, from which the output is written afterwards.
     Temporary(Spool),
 }
 
@@ -240,22 +249,23 @@ struct PeerFacts {
 
 /// One attempt to receive a snapshot.
 pub struct Transfer<'t> {
-    order: &'t SaveJob<'t>,
+    job: &'t SaveJob<'t>,
     sender: Sender,
     peers: PeerFacts,
-    /// The snapshot has the state of its start, however long it takes to arrive.
+    /// When the transfer began. The snapshot has the state of that time, however long it takes to
+    /// arrive.
     time: Time,
-    file: Landing,
-    /// Has all bytes but `last`.
+    file: ReceiveFile,
+    /// The hash of all received bytes except `tail`.
     hasher: Sha256Hasher,
     /// The last 32 bytes, which are the digest if nothing follows.
-    last: Vec<u8>,
+    tail: Vec<u8>,
     bytes: u64,
 }
 
 impl Transfer<'_> {
-    /// Notes that other members have diverged from the sender. The snapshot is then saved with a warning, and is
-    /// [`Suspect`] if they are a quorum.
+    /// Notes that other members have diverged from the sender. The snapshot is then saved with a
+    /// warning, and is [`Suspect`] if they are a quorum.
     pub fn set_disagreement(&mut self, disagreement: Disagreement) {
         self.peers.disagreement = Some(disagreement);
     }
@@ -270,32 +280,35 @@ impl Transfer<'_> {
     /// # Errors
     /// If they cannot be written, or the work was interrupted.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.order.progress.go_on()?;
+        self.job.progress.go_on()?;
         self.bytes += bytes.len() as u64;
         match &mut self.file {
-            Landing::Output(stage, piece) => {
+            ReceiveFile::Output(stage, piece) => {
                 piece.extend_from_slice(bytes);
                 if piece.len() >= PIECE_BYTES {
                     write_piece(stage, piece, self.bytes)?;
                 }
             }
-            Landing::Temporary(spool) => {
+            ReceiveFile::Temporary(spool) => {
                 spool
                     .write_all(bytes)
-                    .map_err(archive_error_at(&self.order.destination.output.path))?;
+                    .map_err(archive_error_at(&self.job.destination.output.path))?;
             }
         }
+
+        // The last bytes are held back from the hasher, because they may be the digest.
         let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
-        self.last.extend_from_slice(end);
-        self.hasher.add(self.last.drain(..self.last.len().saturating_sub(TRAILER)).as_slice());
+        self.tail.extend_from_slice(end);
+        self.hasher.add(self.tail.drain(..self.tail.len().saturating_sub(TRAILER)).as_slice());
         self.hasher.add(body);
-        self.order.progress.advance(bytes.len() as u64);
+        self.job.progress.advance(bytes.len() as u64);
         Ok(())
     }
 
-    /// Whether the bytes so far end with their digest. If not, the stream was cut or changed, and another attempt may succeed.
+    /// Returns whether the bytes so far end with their digest. If not, the stream was cut or
+    /// changed, and another attempt may succeed.
     pub fn is_complete(&self) -> bool {
-        self.hasher.digest().0.as_slice() == self.last
+        self.hasher.digest().0.as_slice() == self.tail
     }
 
     /// Verifies the snapshot and writes the output.
@@ -304,8 +317,8 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, time, sender, peers, file, mut hasher, bytes, .. } = self;
-        let (options, progress) = (order.options, order.progress);
+        let Self { job, time, sender, peers, file, mut hasher, bytes, .. } = self;
+        let (options, progress) = (job.options, job.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
             let message = "the received snapshot does not match its SHA-256 checksum";
@@ -314,25 +327,29 @@ impl Transfer<'_> {
                 .at(label)
                 .with_message_prefix("nothing was written"));
         }
+
         let (source, stage) = match file {
-            Landing::Output(stage, mut piece) => {
+            ReceiveFile::Output(stage, mut piece) => {
                 write_piece(&stage, &mut piece, bytes)?;
                 let stage = stage.finish()?;
                 (Source::open_file(stage.handle(), stage.path(), access)?.private(), Some(stage))
             }
-            Landing::Temporary(spool) => (spool.source(label, access)?, None),
+            ReceiveFile::Temporary(spool) => (spool.source(label, access)?, None),
         };
         let input = Input::from_source(label, source);
         let (trailer, sha256) = hasher.append_own_digest();
-        let mut replacement = order.replacement(&input, Some(sender.member_id));
+
+        let mut replacement = job.replacement(&input, Some(sender.member_id));
         if let Some(standing) = &mut replacement.standing {
             standing.add_suspect(sender.reported_damage(&peers));
-            replacement.lower_revision = lower_revision_of(&sender, &peers, standing.revision);
+            replacement.lower_revision = judge_lower_revision(&sender, &peers, standing.revision);
         }
         let suspect = replacement.standing.as_ref().and_then(Standing::suspect);
-        let structure = input.image().skipping_checksum();
-        let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
-        let origin = |time| {
+
+        // The checksum was compared above, so the verification skips it.
+        let image = input.image().skipping_checksum();
+        let verify = || verified(&input, &image, scratch(None).as_ref(), progress);
+        let read_provenance = |time| {
             Ok(SnapshotProvenance {
                 cluster_id: Some(sender.cluster_id),
                 member_id: Some(sender.member_id),
@@ -341,15 +358,15 @@ impl Transfer<'_> {
                 ..SnapshotProvenance::of(&input, &options.reading, Some(time), progress)?
             })
         };
-        let write = |order: &SaveJob<'_>, time: Time| {
-            let origin = || origin(time);
+        let write = |job: &SaveJob<'_>, time: Time| {
+            let read_provenance = || read_provenance(time);
             if options.compact {
-                return order.verify_and_write(&input, &origin);
+                return job.verify_and_write(&input, &read_provenance);
             }
             let verification = verify()?;
-            order.finish(
+            job.finish(
                 &input,
-                &copy(order, &input, KnownSha256::Hashed(&hasher), &origin)?,
+                &copy_bytes(job, &input, KnownSha256::Hashed(&hasher), &read_provenance)?,
                 verification,
             )
         };
@@ -357,47 +374,52 @@ impl Transfer<'_> {
             Some(stage) => {
                 let verification = verify()?;
                 let written = WrittenSnapshot::uncompressed(bytes, Some(trailer), Some(sha256));
-                let saved = order.finish(&input, &written, verification)?;
+                let saved = job.finish(&input, &written, verification)?;
                 stage.commit()?;
                 Ok(saved)
             }
-            None if order.is_output_a_directory => {
-                let name = order.generate_file_name(
+            None if job.is_output_dir => {
+                let name = job.generate_file_name(
                     &input,
                     time,
                     sender.cluster_id,
                     suspect.or(sender.leader.is_none().then_some(Suspect::NoLeader)),
                 )?;
-                order.write_under_unused_name(name, write)
+                job.write_under_unused_name(name, write)
             }
-            None => write(order, time),
+            None => write(job, time),
         };
-        let mut saved = match order.is_output_a_directory {
+        let mut saved = match job.is_output_dir {
             true => publish()?,
-            false => Saved { suspect, ..order.replace(replacement, publish)? },
+            false => Saved { suspect, ..job.replace(replacement, publish)? },
         };
+
         saved.findings.extend(peers.disagreement.as_ref().map(Disagreement::finding));
-        saved.findings.extend(sender.doubts(saved.revision, &peers));
+        saved.findings.extend(sender.lag_warnings(saved.revision, &peers));
         let listed = members::members(&Store::new(input.db()?))?.records;
-        let member_name =
-            listed.into_iter().find(|one| one.id == sender.member_id).map(|one| one.name);
+        let member_name = listed
+            .into_iter()
+            .find(|member| member.id == sender.member_id)
+            .map(|member| member.name);
         Ok(Received { saved, sender, member_name })
     }
 }
 
-/// What it means if the snapshot of `sender` at `revision` is older than the backup that it replaces. The leader's
-/// revision may well be lower, after a restore.
-fn lower_revision_of(sender: &Sender, peers: &PeerFacts, revision: i64) -> LowerRevision {
-    let (doubt, better) = match peers.disagreement.as_ref().filter(|found| !found.has_quorum()) {
-        Some(found) => (Some(found.finding().message), "another member"),
-        None if peers.is_behind_proxy && sender.leader_revision.is_none() => {
-            (Some("the proxy may have chosen a member that is behind".to_owned()), "the leader")
-        }
-        None => (sender.doubts(revision, peers).pop().map(|it| it.message), "the leader"),
-    };
+/// Decides what it means if the snapshot of `sender` at `revision` is older than the backup that it
+/// replaces. That is refused if another member may have newer data. The leader's own revision may
+/// well be lower, after a restore.
+fn judge_lower_revision(sender: &Sender, peers: &PeerFacts, revision: i64) -> LowerRevision {
+    let (doubt, better_source) =
+        match peers.disagreement.as_ref().filter(|disagreement| !disagreement.has_quorum()) {
+            Some(disagreement) => (Some(disagreement.finding().message), "another member"),
+            None if peers.is_behind_proxy && sender.leader_revision.is_none() => {
+                (Some("the proxy may have chosen a member that is behind".to_owned()), "the leader")
+            }
+            None => (sender.lag_warnings(revision, peers).pop().map(|it| it.message), "the leader"),
+        };
     doubt.map_or(LowerRevision::MayBeLag, |doubt| {
         LowerRevision::Refused(format!(
-            "{doubt}: take the snapshot from {better}, or choose another name"
+            "{doubt}: take the snapshot from {better_source}, or choose another name"
         ))
     })
 }
@@ -420,10 +442,12 @@ mod tests {
             applied_index: 0,
             db_bytes: 0,
         };
-        assert_eq!(follower.doubts(10, &PeerFacts::default()), []);
-        assert!(follower.doubts(7, &PeerFacts::default())[0].message.contains("lags 3 revisions"));
+        assert_eq!(follower.lag_warnings(10, &PeerFacts::default()), []);
+        assert!(
+            follower.lag_warnings(7, &PeerFacts::default())[0].message.contains("lags 3 revisions")
+        );
         let learner = Sender { is_learner: true, applied_index: 1, ..follower.clone() };
-        assert!(learner.doubts(10, &PeerFacts::default())[0].message.contains("learner"));
+        assert!(learner.lag_warnings(10, &PeerFacts::default())[0].message.contains("learner"));
         let corrupt_leader = Sender { member_id: MemberId(2), ..follower.clone() };
         assert!(corrupt_leader.health() < learner.health() && learner.health() < follower.health());
     }

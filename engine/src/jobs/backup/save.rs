@@ -44,8 +44,8 @@ pub struct Options {
     pub read_back: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
-    /// The root of a kubeadm node, usually `/`, whose files go into a tar beside the
-    /// snapshot. This needs encryption.
+    /// The root of a kubeadm node, usually `/`. Its certificates and configuration, the *node
+    /// files*, go into a tar beside the snapshot. This needs encryption.
     #[cfg(feature = "kube")]
     pub node_files: Option<std::path::PathBuf>,
 }
@@ -136,24 +136,28 @@ pub(in crate::jobs) fn save_to_writer(
     open_and_save(path, &job)
 }
 
+/// Opens the input at `path`, selects the requested point in time, and saves that state as `job`
+/// says.
 fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let (reading, _) = at::resolve(path, &job.options.reading, 0, at::Reach::Db, job.progress)?;
     let reading = &reading.with_adjacent_wal();
 
     Input::open_and_run_without_retry(path, reading, job.progress, |input| {
         input.require_complete_and_consistent(reading, job.progress)?;
-        let input_at_requested_time = input.at_moment(reading, job.progress)?;
+        let selected = input.at_moment(reading, job.progress)?;
 
-        let mut saved = if job.is_output_a_directory {
-            save_under_generated_name(path, &input_at_requested_time, job)?
+        let mut saved = if job.is_output_dir {
+            save_under_generated_name(path, &selected, job)?
         } else {
-            save_to_destination(&input_at_requested_time, job)?
+            save_to_destination(&selected, job)?
         };
         saved.state.note_moment(reading);
-        Ok(job.with_node_files_of_input(path, input, saved))
+        Ok(job.copy_node_files(path, input, saved))
     })
 }
 
+/// Saves `input` under the name that the caller gave. An existing backup of that name is kept if it
+/// is better.
 fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let SaveJob { options, progress, .. } = *job;
     let creation_time = options.packing.created;
@@ -169,6 +173,8 @@ fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error>
     Ok(Saved { suspect, ..saved })
 }
 
+/// Saves `input` in the output directory, under a name that is made of its time, cluster id and
+/// revision.
 fn save_under_generated_name(
     input_path: &Path,
     input: &Input,
@@ -178,37 +184,37 @@ fn save_under_generated_name(
 
     // A copy of a compressed snapshot keeps its time.
     let is_wal_applied = input.wal_replay().is_some();
-    let metadata_of_copied_snapshot = match input.manifest() {
+    let source_manifest = match input.manifest() {
         Some(manifest) if !is_wal_applied => Some(&manifest.facts),
         _ => None,
     };
-    let created = metadata_of_copied_snapshot
+    let created = source_manifest
         .map_or_else(|| options.packing.creation_time_or_now(), |metadata| metadata.created);
 
     let identity = input.raft_identity(&options.reading);
-    let cluster_id = metadata_of_copied_snapshot
+    let cluster_id = source_manifest
         .and_then(|metadata| metadata.cluster_id)
         .or(identity.map(|identity| identity.cluster))
         .ok_or_else(|| unknown_cluster_id_error(&job.destination.output.path))?;
-    let member_id = metadata_of_copied_snapshot
+    let member_id = source_manifest
         .and_then(|metadata| metadata.member_id)
         .or(identity.map(|identity| identity.member));
 
     let standing = Standing::of(input, member_id).ok();
-    let reason_to_distrust = standing.and_then(|it| it.suspect()).or(Suspect::of(input_path));
+    let suspect = standing.and_then(|it| it.suspect()).or(Suspect::of(input_path));
     // Copies of backups from the same second must not replace each other.
-    let name_time = match metadata_of_copied_snapshot {
+    let name_time = match source_manifest {
         Some(_) => GeneratedName::date_of(input_path, created),
         None => created,
     };
-    let file_name = job.generate_file_name(input, name_time, cluster_id, reason_to_distrust)?;
+    let file_name = job.generate_file_name(input, name_time, cluster_id, suspect)?;
 
     let write = |named_job: &SaveJob<'_>, created| {
         named_job.verify_and_write(input, &|| {
             SnapshotProvenance::of(input, &options.reading, Some(created), progress)
         })
     };
-    let must_keep_creation_time = metadata_of_copied_snapshot.is_some();
+    let must_keep_creation_time = source_manifest.is_some();
     if must_keep_creation_time {
         let named_job = job.with_file_name(file_name)?;
         named_job.replace(named_job.replacement(input, member_id), || write(&named_job, created))
@@ -222,7 +228,8 @@ fn unknown_cluster_id_error(output_dir: &Path) -> Error {
     Error::refusal(message).at(output_dir)
 }
 
-/// Whether `out` names a folder or a prefix, in which a snapshot gets a name of its own.
+/// Returns whether `out` ends with a slash. It then names a folder or a prefix, in which a snapshot
+/// gets a generated name.
 pub fn is_shelf(out: &Path) -> bool {
     out.as_os_str().as_encoded_bytes().ends_with(b"/")
 }

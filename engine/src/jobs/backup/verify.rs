@@ -27,6 +27,7 @@ use crate::{
 /// The name of the check of the tar beside a backup.
 pub(super) const NODE_FILES_CHECK: &str = "node-files";
 
+/// The name of the check for other files in a data dir that may contain writes.
 const UNUSED_FILES_CHECK: &str = "strays";
 
 /// Selects the checks.
@@ -110,13 +111,13 @@ impl Verified {
 
     /// Whether the data is sound, whatever has become of the node files beside it.
     pub(crate) fn has_intact_data(&self) -> bool {
-        let is_about_kubernetes_certs_or_config = |finding: &Finding| {
+        let is_about_node_files = |finding: &Finding| {
             matches!(finding.code, Code::NodeFiles | Code::NodeAuthority | Code::NodeKey)
         };
 
         let mut damage =
             self.findings.iter().filter(|finding| finding.severity == Severity::Damage);
-        damage.all(is_about_kubernetes_certs_or_config)
+        damage.all(is_about_node_files)
     }
 
     /// Describes an input that cannot be read, which counts as not sound.
@@ -144,9 +145,7 @@ pub fn verify(
 ) -> Result<Answered<Verified>, Error> {
     refuse_moment(&options.reading)?;
     require_enough_memory(|| {
-        if let Some(verification) =
-            verify_if_node_files_or_continuous_archive(path, &options.reading, progress)?
-        {
+        if let Some(verification) = verify_non_db_input(path, &options.reading, progress)? {
             return Ok(Answered::with_only_input_path(path, Verified::new(path, verification)));
         }
 
@@ -161,6 +160,8 @@ pub fn verify(
     })
 }
 
+/// Returns the options for opening an input to verify it. Nothing is salvaged, and a compressed
+/// snapshot is checked without being unpacked.
 fn with_full_integrity_check(reading: &member::Options) -> member::Options {
     let scan = StreamingScanNeeds {
         integrity_level: IntegrityLevel::TreeDigestAndPageChecksums,
@@ -172,7 +173,7 @@ fn with_full_integrity_check(reading: &member::Options) -> member::Options {
 
 /// Verifies the inputs that are not opened as one db: a bundle of node files, and a continuous
 /// archive. Returns `None` for all others.
-fn verify_if_node_files_or_continuous_archive(
+fn verify_non_db_input(
     path: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
@@ -181,8 +182,8 @@ fn verify_if_node_files_or_continuous_archive(
 
     #[cfg(feature = "kube")]
     if shelf::is_node_files_path(path) {
-        let no_store_to_compare = None;
-        return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
+        // A bundle alone has no store to compare it with.
+        return node_files::check(path, None, unpacking, progress).map(Some);
     }
 
     // An archive inside a tar or zip file is verified by `verify_opened_input`.
@@ -194,6 +195,7 @@ fn verify_if_node_files_or_continuous_archive(
     Ok(None)
 }
 
+/// Runs all checks on `input`, which was opened from `path`.
 fn verify_opened_input(
     path: &Path,
     input: &Input,
@@ -213,13 +215,12 @@ fn verify_opened_input(
         path,
         input,
         reading: &options.reading,
-        reports_skipped_wal_comparison: options.against_log,
+        lists_skipped_comparison: options.against_log,
         progress,
     };
-    let no_earlier_db_verification = None;
-    let mut verification = verifier.check_data_and_node_files(no_earlier_db_verification)?;
+    let mut verification = verifier.check_data_and_node_files(None)?;
 
-    // If a file cannot be read, only damage is a certain answer.
+    // If a file in the data dir cannot be read, the input can be called damaged, but not sound.
     let unused_files_check = verifier.check_unused_files(&mut verification)?;
     if let UnusedFilesCheck::PreventedBy(error) = unused_files_check
         && verification.is_sound()
@@ -244,7 +245,7 @@ pub(in crate::jobs) fn run_checks_after_db(
         path: &input.located().path,
         input,
         reading,
-        reports_skipped_wal_comparison: false,
+        lists_skipped_comparison: false,
         progress,
     };
     let mut verification = verifier.check_data_and_node_files(Some(db_verification))?;

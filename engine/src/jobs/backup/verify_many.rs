@@ -1,4 +1,7 @@
 //! Verifies several inputs or whole shelves of backups, completely or a part in each run.
+//!
+//! A *shelf* is a directory, or a prefix in an object store, that holds backups. A [`Job`] is a
+//! series of backups whose names have one pattern.
 
 mod inputs;
 mod partial;
@@ -51,8 +54,8 @@ pub struct Options {
     /// A file that remembers where the next run continues. Without it, a part begins at a random
     /// chunk.
     pub state: Option<PathBuf>,
-    /// Verify only this share of the jobs, and open no file of the others. The continuous archives
-    /// on a shelf are jobs too.
+    /// The share of the jobs to verify. No file of the other jobs is opened. The continuous
+    /// archives on a shelf are jobs too.
     pub shard: Option<Shard>,
     /// Whether to find the newest sound backup of each job. The continuous archives on a shelf are
     /// then verified too.
@@ -67,7 +70,9 @@ impl Options {
         self.with_jobs || self.shard.is_some()
     }
 
-    fn time_limit_for_next_input(&self, elapsed: Duration, inputs_left: usize) -> Option<Duration> {
+    /// Divides the remaining time equally among the remaining inputs. Returns `None` if there is no
+    /// time limit.
+    fn time_per_input(&self, elapsed: Duration, inputs_left: usize) -> Option<Duration> {
         let time_left = self.max_duration?.saturating_sub(elapsed);
         Some(time_left / u32::try_from(inputs_left).unwrap_or(u32::MAX))
     }
@@ -77,9 +82,9 @@ impl Options {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Summary {
-    /// The files on the shelves that are no backups.
+    /// The files on the shelves that are not backups.
     pub companions: Vec<Companion>,
-    /// The jobs, with [`Options::with_jobs`].
+    /// The jobs, if [`Options::with_jobs`] is set.
     pub jobs: Vec<Job>,
 }
 
@@ -142,8 +147,7 @@ pub fn verify_jobs(
     for (inputs_done, InputToVerify { path, series, delta_chain }) in inputs.into_iter().enumerate()
     {
         let mut input_options = options.clone();
-        let time_limit =
-            options.time_limit_for_next_input(started.elapsed(), input_paths.len() - inputs_done);
+        let time_limit = options.time_per_input(started.elapsed(), input_paths.len() - inputs_done);
 
         let mut result = delta_chain.and_then(|delta_chain| {
             input_options.each.reading.job.preselected_delta_chain = delta_chain;
@@ -168,7 +172,7 @@ pub fn verify_jobs(
     }
 
     if let Some(state_file) = state_file {
-        state_file.forget_deleted_backups_and_save()?;
+        state_file.save()?;
     }
     progress.go_on()?;
 
@@ -196,14 +200,16 @@ impl<'s> StateFile<'s> {
         Ok(Self { target, checkpoints, input_paths, unpacking })
     }
 
-    /// Fails if the file cannot be looked up. Without its checkpoint, a part of a backup that is
-    /// known to be damaged would be called intact.
+    /// Returns what earlier runs recorded about `backup`, or `None` if that is no file. A failed
+    /// lookup is an error: without its checkpoint, a part of a backup that is known to be damaged
+    /// would be called intact.
     fn checkpoint_for(&mut self, backup: &Path) -> Result<Option<&mut Note>, Error> {
         let file = self.unpacking.file_metadata(backup).map_err(archive_error_at(backup))?;
         Ok(file.map(|file| self.checkpoints.note(&file)))
     }
 
-    fn forget_deleted_backups_and_save(self) -> Result<(), Error> {
+    /// Writes the state file, without the checkpoints of backups that were deleted.
+    fn save(self) -> Result<(), Error> {
         let Self { target, mut checkpoints, input_paths, unpacking } = self;
 
         let input_paths = set_of(input_paths);
@@ -226,6 +232,8 @@ impl NodeFilesPolicy {
         Self { is_bundle_required: options.needs_node_files, series_with_bundle: BTreeSet::new() }
     }
 
+    /// Adds a finding if a backup has no node files. That is damage if they are required, and a
+    /// warning if an earlier backup of its `series` had them.
     fn report_if_missing(&mut self, series: &Path, verified: &mut Verified) {
         let has_check = |name| verified.checks.iter().any(|check| check.name == name);
         if has_check(verify::NODE_FILES_CHECK) {

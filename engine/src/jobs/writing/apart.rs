@@ -9,32 +9,35 @@ use crate::error::{Cause, Error};
 /// # Errors
 /// If `target` is one of `sources` or lies inside one.
 pub fn apart(sources: &[&Path], target: &Path) -> Result<(), Error> {
-    sources.iter().try_for_each(|source| apart_from(source, target))
+    sources.iter().try_for_each(|source| require_outside(source, target))
 }
 
-fn apart_from(source: &Path, target: &Path) -> Result<(), Error> {
-    let Ok(source_at) = source.canonicalize() else { return Ok(()) };
+/// Refuses a `target` that is `source` or lies inside it, after resolving the symbolic links in
+/// both. A missing source refuses nothing.
+fn require_outside(source: &Path, target: &Path) -> Result<(), Error> {
+    let Ok(real_source) = source.canonicalize() else { return Ok(()) };
     // The target and some of its parent directories may not exist yet.
-    let above = target.ancestors().find_map(|above| {
-        let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
-        Some((above.canonicalize().ok()?, target.strip_prefix(above).unwrap_or(target)))
+    let ancestor = target.ancestors().find_map(|ancestor| {
+        let ancestor = if ancestor.as_os_str().is_empty() { Path::new(".") } else { ancestor };
+        Some((ancestor.canonicalize().ok()?, target.strip_prefix(ancestor).unwrap_or(target)))
     });
-    let Some((above, rest)) = above else { return Ok(()) };
-    let target_at = if rest.as_os_str().is_empty() { above } else { above.join(rest) };
-    let read = member_of(&source_at).unwrap_or(&source_at);
-    if !target_at.starts_with(read) {
+    let Some((ancestor, rest)) = ancestor else { return Ok(()) };
+    let real_target = if rest.as_os_str().is_empty() { ancestor } else { ancestor.join(rest) };
+
+    let protected = member_dir_of(&real_source).unwrap_or(&real_source);
+    if !real_target.starts_with(protected) {
         return Ok(());
     }
     let message = format!(
         "{} is inside the input, {}, which etcdsnap never modifies",
         target.display(),
-        if read == source_at { source.display() } else { read.display() }
+        if protected == real_source { source.display() } else { protected.display() }
     );
     Err(Cause::Option(message.into()).into())
 }
 
-/// Returns the member dir if `path` is its db. All files of a member dir belong to the input, even if only the db was
-/// named.
-fn member_of(path: &Path) -> Option<&Path> {
+/// Returns the member dir if `path` is its db. All files of a member dir belong to the input, even
+/// if only the db was named.
+fn member_dir_of(path: &Path) -> Option<&Path> {
     path.parent()?.parent().filter(|_| path.ends_with("member/snap/db"))
 }

@@ -1,4 +1,6 @@
-//! The manifest and the key index of a compressed snapshot: computed from its database, and compared with it.
+//! Computes the manifest and the key index of a compressed snapshot from its database, and checks
+//! stored ones against it. The manifest is the metadata in such a file, and has nothing to do with
+//! a Pod manifest.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -32,12 +34,14 @@ pub(crate) struct SnapshotProvenance {
     pub member_id: Option<MemberId>,
     pub etcd_version: Option<String>,
     pub last_write: Option<Time>,
-    /// What the member or its peers said against the data. A manifest does not store this.
+    /// Why the data may be wrong, according to the member or its peers. A manifest does not store
+    /// this.
     pub suspect: Option<Suspect>,
 }
 
 impl SnapshotProvenance {
-    /// Describes a sound input. A copy of a compressed snapshot keeps its origin. Anything else was `created` then, or now.
+    /// Describes a sound input. A copy of a compressed snapshot keeps the provenance in its
+    /// manifest. Any other input gets `created` as its creation time, or else the current time.
     pub fn of(
         input: &Input,
         reading: &member::Options,
@@ -45,7 +49,7 @@ impl SnapshotProvenance {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         if let Some(manifest) = input.manifest().filter(|_| input.wal_replay().is_none()) {
-            return Ok(Self::stated(&manifest.facts));
+            return Ok(Self::from_manifest(&manifest.facts));
         }
         let raft = input.raft_identity(reading);
         let last_record = KeySpace::open(&Store::new(input.db()?))?.last_record();
@@ -60,7 +64,7 @@ impl SnapshotProvenance {
         })
     }
 
-    fn stated(facts: &Facts) -> Self {
+    fn from_manifest(facts: &Facts) -> Self {
         let Facts { created, cluster_id, member_id, etcd_version, last_write, .. } = facts.clone();
         Self { created, cluster_id, member_id, etcd_version, last_write, suspect: None }
     }
@@ -69,16 +73,20 @@ impl SnapshotProvenance {
 /// Computes the facts and the index of a sound database.
 pub(crate) fn describe<'a>(
     db: &Db<'a>,
-    origin: SnapshotProvenance,
+    provenance: SnapshotProvenance,
     progress: &dyn Progress,
 ) -> Result<(Facts, Vec<Entry<'a>>), Error> {
     let (status, index) = snapshot::status_and_index(db, progress)?;
-    let keys = index.sorted_records()?.filter_map(|(key, record)| entry(db, key, record));
-    Ok((facts(db, origin, (status.hash, status.entries), status.live_keys)?, keys.collect()))
+    let keys = index.sorted_records()?.filter_map(|(key, record)| index_entry(db, key, record));
+    Ok((
+        collect_facts(db, provenance, (status.hash, status.entries), status.live_keys)?,
+        keys.collect(),
+    ))
 }
 
-/// What the index says about a live key, if it lists the key.
-fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
+/// Returns the index entry of a live key, with the byte range of its record in the snapshot. The
+/// index omits keys that clients cannot read.
+fn index_entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
     let record = match ValueEncoding::of(db) {
         ValueEncoding::Bytes => {
             db.offset_of(record).map(|start| start..start + record.len() as u64)
@@ -88,20 +96,22 @@ fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
     record.filter(|_| is_readable_by_clients(key)).map(|record| Entry { key, record })
 }
 
-fn facts(
+/// Collects the facts for the manifest of `db`. `hash` and `entries` are the result of
+/// `status_hash`.
+fn collect_facts(
     db: &Db<'_>,
-    origin: SnapshotProvenance,
+    provenance: SnapshotProvenance,
     (hash, entries): (u32, u64),
     live_keys: u64,
 ) -> Result<Facts, Error> {
     let store = Store::new(*db);
     let ((meta, _), space) = (MetaRecords::read(&store)?, KeySpace::open(&store)?);
     Ok(Facts {
-        created: origin.created,
-        cluster_id: origin.cluster_id,
-        member_id: origin.member_id,
-        etcd_version: origin.etcd_version.or(meta.cluster_version),
-        last_write: origin.last_write,
+        created: provenance.created,
+        cluster_id: provenance.cluster_id,
+        member_id: provenance.member_id,
+        etcd_version: provenance.etcd_version.or(meta.cluster_version),
+        last_write: provenance.last_write,
         members: members::members(&store)?.records.iter().map(|member| member.id).collect(),
         storage_version: meta.storage_version.unwrap_or_default(),
         revision: space.current_revision(),
@@ -116,11 +126,12 @@ fn facts(
     })
 }
 
-/// Compares the manifest and the index of a sound compressed snapshot with its database. Other jobs trust both. The caller
-/// may have `hashed` the decompressed file.
-pub(crate) fn compare_embedded_manifest_with_db(
+/// Compares the manifest and the index of a sound compressed snapshot with its database, because
+/// other jobs trust both. If the caller has already hashed the decompressed file, it passes that
+/// `hasher`.
+pub(crate) fn check_manifest(
     input: &Input,
-    hashed: Option<&Sha256Hasher>,
+    hasher: Option<&Sha256Hasher>,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
     let (Some(unpacked), Some(manifest), None) = (input.unpacked(), input.manifest(), input.wal())
@@ -128,7 +139,9 @@ pub(crate) fn compare_embedded_manifest_with_db(
         return Ok(Vec::new());
     };
     let path = &input.located().path;
-    // Two lists of the keys would need memory for each key. Sums of hashes with a secret key compare them as well.
+
+    // Comparing two lists of the keys would need memory for each key. It is enough to compare the
+    // sums of their hashes, because the hash has a secret key.
     let (db, random) = (input.db()?, RandomState::new());
     let hash = |entry: &Entry<'_>| random.hash_one((entry.key, &entry.record));
     let space = KeySpace::open(&Store::new(db))?;
@@ -136,12 +149,14 @@ pub(crate) fn compare_embedded_manifest_with_db(
     let Some(container) = unpacked.archive.container().map_err(archive_error_at(path))? else {
         return Ok(vec![Finding::unreadable("the file changed while it was being verified")]);
     };
-    let of_record = |key: &[u8], record: &[u8]| entry(&db, key, record).as_ref().map_or(0, hash);
-    let (listed, live) = parallel::join(
-        || sum_listed(&container, hash),
-        || sum_live(space.bucket(), scratch_for(input).as_ref(), progress, of_record),
+    let hash_record =
+        |key: &[u8], record: &[u8]| index_entry(&db, key, record).as_ref().map_or(0, hash);
+    let (index_sum, live_sum) = parallel::join(
+        || sum_index_hashes(&container, hash),
+        || sum_live(space.bucket(), scratch_for(input).as_ref(), progress, hash_record),
     );
-    let (live_keys, live) = live?;
+    let (live_keys, live_sum) = live_sum?;
+
     let status = match input.still_compressed_db() {
         Some(outline) => {
             (outline.tree_summary.status_hash.crc.value(), outline.tree_summary.status_hash.entries)
@@ -150,26 +165,29 @@ pub(crate) fn compare_embedded_manifest_with_db(
             status_hash(&db, progress).map_err(|error| input.add_context_to_bolt_error(error))?
         }
     };
-    let facts = facts(&db, SnapshotProvenance::stated(&manifest.facts), status, live_keys)?;
-    let (has_sums, hashed) = match input.still_compressed_db() {
-        Some(it) => (
-            it.scan_needs.integrity_level >= IntegrityLevel::TreeDigestAndPageChecksums,
-            it.file_hasher.as_ref(),
+    let facts =
+        collect_facts(&db, SnapshotProvenance::from_manifest(&manifest.facts), status, live_keys)?;
+
+    let (checksums_match, hasher) = match input.still_compressed_db() {
+        Some(outline) => (
+            outline.scan_needs.integrity_level >= IntegrityLevel::TreeDigestAndPageChecksums,
+            outline.file_hasher.as_ref(),
         ),
-        None => (container.has_sums_of(input.bytes()).map_err(archive_error_at(path))?, hashed),
+        None => (container.has_sums_of(input.bytes()).map_err(archive_error_at(path))?, hasher),
     };
     let states = container.sha256_intermediate_states().map_err(archive_error_at(path))?;
     unpacked.archive.check().map_err(archive_error_at(path))?;
-    let has_index = listed.map_err(archive_error_at(path))? == Some(live);
-    let hashed = hashed.cloned().unwrap_or_else(|| {
-        let mut hashed = Sha256Hasher::default();
-        hashed.add_using_checkpoints(input.bytes(), &unpacked.sha256_intermediate_states);
-        hashed
+    let index_matches = index_sum.map_err(archive_error_at(path))? == Some(live_sum);
+    let hasher = hasher.cloned().unwrap_or_else(|| {
+        let mut hasher = Sha256Hasher::default();
+        hasher.add_using_checkpoints(input.bytes(), &unpacked.sha256_intermediate_states);
+        hasher
     });
-    let sha256 = hashed.digest().to_string();
+    let sha256 = hasher.digest().to_string();
+
     let checks = [
-        (has_index, "the key index does not match the live keys in the snapshot"),
-        (has_sums, "the page checksums do not match the snapshot"),
+        (index_matches, "the key index does not match the live keys in the snapshot"),
+        (checksums_match, "the page checksums do not match the snapshot"),
         (
             facts == manifest.facts,
             "the statistics recorded in the metadata do not match the snapshot",
@@ -181,15 +199,16 @@ pub(crate) fn compare_embedded_manifest_with_db(
     ];
     let failed = checks.into_iter().filter(|(holds, _)| !holds);
     let damage = failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text));
-    let note = states.filter(|states| states != hashed.states()).map(|_| {
+    let note = states.filter(|states| states != hasher.states()).map(|_| {
         let message = "the intermediate SHA-256 states in the metadata are incorrect; the only effect is slower checksum verification";
         Finding::note(Code::DigestStates, Place::File, message)
     });
     Ok(damage.chain(note).collect())
 }
 
-/// Adds up the `hash` of each entry of the key index. Returns `None` if that is damaged or out of order.
-fn sum_listed(
+/// Adds up the `hash` of each entry of the key index. Returns `None` if the index is damaged or out
+/// of order.
+fn sum_index_hashes(
     container: &Container,
     hash: impl Fn(&Entry<'_>) -> u64,
 ) -> std::io::Result<Option<u128>> {

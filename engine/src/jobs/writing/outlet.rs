@@ -1,4 +1,4 @@
-//! Where a snapshot goes: a file, a stream or an object store.
+//! Writes a snapshot to its destination: a file, a stream or an object store.
 
 use std::{
     fmt,
@@ -20,11 +20,11 @@ use crate::{
     keyspace::snapshot,
 };
 
-/// A checked place for a snapshot.
+/// The destination of a snapshot, which has passed the checks for an output.
 #[derive(Debug)]
 pub struct SnapshotDestination<'o> {
     place: Place<'o>,
-    /// How answers describe it.
+    /// The description of the destination for the job's answer.
     pub output: Output,
     /// How much of a file is read back from the disk.
     pub read_back: ReadBack,
@@ -72,13 +72,14 @@ impl fmt::Debug for dyn SharedWriter + '_ {
 }
 
 impl<'o> SnapshotDestination<'o> {
+    /// Creates a destination for a writer of the caller. Answers call it `-`.
     pub(crate) fn of_writer(writer: &'o dyn SharedWriter, dry_run: bool) -> Self {
         let output = Output { dry_run, path: "-".into(), ..Output::default() };
         Self { place: Place::Writer(writer), output, read_back: ReadBack::Ends }
     }
 
-    /// Checks `out`, and opens it if it is a stream. Call this before opening the input: the reader of a FIFO then sees the
-    /// end of the stream even if the input is refused.
+    /// Checks `out`, and opens it if it is a stream. Call this before opening the input: the reader
+    /// of a FIFO then sees the end of the stream even if the input is refused.
     pub fn validate_and_prepare(
         sources: &[&Path],
         out: &Path,
@@ -98,27 +99,32 @@ impl<'o> SnapshotDestination<'o> {
         Ok(Self { place: stream.map_or(Place::Target(target), Place::Stream), output, read_back })
     }
 
-    /// The filesystem, with the space that it has now. `None` unless this is a file.
+    /// Returns the filesystem of the output with its current free space, or `None` unless the
+    /// output is a file.
     pub fn filesystem(&self) -> Option<Filesystem> {
         self.output.file.as_deref().map(Filesystem::of)
     }
 
-    /// Describes an output of this many `bytes` on the result of [`SnapshotDestination::filesystem`].
-    pub fn space_requirement(&self, on: Option<&Filesystem>, bytes: u64) -> Planned {
-        Planned::new(vec![(self.output.path.clone(), bytes)], Space::of(on.map(|on| (on, bytes))))
+    /// Describes the space that an output of this many `bytes` needs. `filesystem` comes from
+    /// [`SnapshotDestination::filesystem`].
+    pub fn space_requirement(&self, filesystem: Option<&Filesystem>, bytes: u64) -> Planned {
+        Planned::new(
+            vec![(self.output.path.clone(), bytes)],
+            Space::of(filesystem.map(|fs| (fs, bytes))),
+        )
     }
 
-    /// Lets `fill` write about `size_bytes` or less, which it takes from `input`. A file or object appears only if the
-    /// input did not change. Also returns the number of bytes written.
+    /// Calls `fill` to write data from `input`, about `size_bytes` or less. Returns its result and
+    /// the number of bytes written. A file or object appears only if the input did not change.
     pub fn write<T>(
         &self,
         input: &Input,
         size_bytes: u64,
         progress: &dyn Progress,
-        fill: impl FnOnce(&mut Counted<'_>) -> Result<T, snapshot::Error>,
+        fill: impl FnOnce(&mut CountingWriter<'_>) -> Result<T, snapshot::Error>,
     ) -> Result<(T, u64), Error> {
         let fill = |out: &mut (dyn Write + Send)| {
-            let mut out = Counted { out, bytes: 0, hashed: None };
+            let mut out = CountingWriter { out, bytes: 0, hasher: None };
             let filled = fill(&mut out);
             // An interruption may have arrived as an I/O error.
             progress.go_on()?;
@@ -127,10 +133,11 @@ impl<'o> SnapshotDestination<'o> {
             Ok((filled, out.bytes))
         };
         let out = &self.output.path;
-        let settled = |filled: Result<_, snapshot::Error>| {
+        let check_input = |filled: Result<_, snapshot::Error>| {
             let filled = filled.map_err(|error| Error::new(error).at(out))?;
             input.check().map(|()| filled)
         };
+
         match &self.place {
             Place::Target(target) => {
                 let staged =
@@ -139,11 +146,11 @@ impl<'o> SnapshotDestination<'o> {
                     });
                 input.publish(staged?, progress)
             }
-            Place::Stream(stream) => settled(fill(&mut &*stream)),
-            &Place::Writer(mut writer) => settled(fill(&mut writer)),
+            Place::Stream(stream) => check_input(fill(&mut &*stream)),
+            &Place::Writer(mut writer) => check_input(fill(&mut writer)),
             Place::Object(stores) => {
                 let mut upload = stores.create(out).map_err(archive_error_at(out))?;
-                let filled = settled(fill(&mut upload))?;
+                let filled = check_input(fill(&mut upload))?;
                 upload.finish().map(|()| filled).map_err(archive_error_at(out))
             }
         }
@@ -151,18 +158,18 @@ impl<'o> SnapshotDestination<'o> {
 }
 
 /// Counts the bytes that are written.
-pub struct Counted<'c> {
+pub struct CountingWriter<'c> {
     out: &'c mut (dyn Write + Send),
     bytes: u64,
-    /// Hashes them too, if it is set.
-    pub(super) hashed: Option<Sha256Hasher>,
+    /// If this is set, it hashes the bytes too.
+    pub(super) hasher: Option<Sha256Hasher>,
 }
 
-impl Write for Counted<'_> {
+impl Write for CountingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.out.write(bytes)?;
         self.bytes += len as u64;
-        self.hashed.iter_mut().for_each(|hashed| hashed.add(bytes.get(..len).unwrap_or(bytes)));
+        self.hasher.iter_mut().for_each(|hasher| hasher.add(bytes.get(..len).unwrap_or(bytes)));
         Ok(len)
     }
 

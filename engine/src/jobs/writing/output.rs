@@ -19,7 +19,8 @@ pub struct Output {
     pub path: PathBuf,
     /// Whether an existing file was replaced, or would be replaced.
     pub replaced: bool,
-    /// The backup that had this name, if it was kept under another one. The caller should tell its user.
+    /// The backup that was at `path` before, if it was kept under another name. The caller should
+    /// tell its user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_backup: Option<KeptBackup>,
     /// The file at `path` after following symbolic links; `None` for a stream.

@@ -22,8 +22,8 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Packing {
-    /// The zstd level, from 1 to 22; 0 is the default level. With `None`, the snapshot is compressed only if its name ends
-    /// in `.zst` or it is encrypted.
+    /// The zstd level, from 1 to 22; 0 is the default level. With `None`, the snapshot is
+    /// compressed only if its name ends in `.zst` or it is encrypted.
     pub level: Option<i32>,
     /// Who can decrypt the file; `None` for no encryption.
     pub recipients: Option<Recipients>,
@@ -45,23 +45,26 @@ pub struct Packed {
 }
 
 /// A compressed snapshot as it was written.
-pub(in crate::jobs) struct Stored {
+pub(in crate::jobs) struct PackedFile {
     pub bytes: u64,
     /// The digest of the database, if one was appended.
     pub trailer: Option<Digest>,
+    /// The SHA-256 of the output as it is stored.
     pub file_digest: Option<Digest>,
 }
 
 impl Packing {
-    /// The creation time of a snapshot that is taken now.
+    /// Returns the creation time for a snapshot that is taken now.
     pub(in crate::jobs) fn creation_time_or_now(&self) -> Time {
         self.created.unwrap_or_else(|| SystemTime::now().into())
     }
 
-    /// Returns the zstd level for `out`, or `None` for a plain snapshot.
+    /// Returns the zstd level for `out`, or `None` for a plain snapshot. Refuses a name whose
+    /// extension promises a format that the file would not have.
     pub(in crate::jobs) fn level_for(&self, out: &Path) -> Result<Option<i32>, Error> {
-        let ends_in =
-            |wanted: &str| out.extension().is_some_and(|own| own.eq_ignore_ascii_case(wanted));
+        let ends_in = |wanted: &str| {
+            out.extension().is_some_and(|actual| actual.eq_ignore_ascii_case(wanted))
+        };
         let refuse = |message: &'static str| Err(Error::new(Cause::Option(message.into())).at(out));
         if ends_in("age") && self.recipients.is_none() {
             return refuse(
@@ -77,24 +80,29 @@ impl Packing {
         Ok(self.level.or(implied).map(|level| if level == 0 { DEFAULT_LEVEL } else { level }))
     }
 
+    /// Describes a snapshot of `snapshot_bytes` that is packed with these settings.
     pub(in crate::jobs) fn packed(&self, level: i32, snapshot_bytes: u64) -> Packed {
         let kind = if self.recipients.is_some() { Kind::Encrypted } else { Kind::Compressed };
         Packed { kind, level, snapshot_bytes }
     }
 
-    /// Writes `contents`, which must have the pages of the verified `input`.
+    /// Compresses `contents`, which must have the pages of the verified `input`, and encrypts the
+    /// result if there are recipients. An encrypted file carries its [`Standing`] in a label, so
+    /// that a later run can compare it with a new backup without the key.
     pub(in crate::jobs) fn write(
         &self,
         level: i32,
-        (input, origin): (&Input, SnapshotProvenance),
+        (input, provenance): (&Input, SnapshotProvenance),
         contents: (Contents<'_>, KnownSha256<'_>),
-        outlet: &SnapshotDestination<'_>,
+        destination: &SnapshotDestination<'_>,
         progress: &dyn Progress,
-    ) -> Result<Stored, Error> {
-        /// Room for the manifest and the header of an encrypted file, however small the snapshot is.
-        const FRAMING: u64 = 1 << 20;
-        let suspect = origin.suspect;
-        let (facts, keys) = describe(&input.db()?, origin, progress)?;
+    ) -> Result<PackedFile, Error> {
+        /// Room for the manifest and the header of an encrypted file, however small the snapshot
+        /// is.
+        const OVERHEAD_BYTES: u64 = 1 << 20;
+
+        let suspect = provenance.suspect;
+        let (facts, keys) = describe(&input.db()?, provenance, progress)?;
         let compress = |out: &mut (dyn Write + Send)| {
             container::write_hashed(contents, &facts, &keys, level, out, progress)
         };
@@ -106,18 +114,24 @@ impl Packing {
             Ok::<_, Error>(standing.to_label())
         };
         let label = self.recipients.is_some().then(label).transpose()?;
-        let written = outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
-            out.hashed = Some(Sha256Hasher::default());
-            let written = match &self.recipients {
-                Some(recipients) => recipients.encrypt_with_label(label, &mut *out, compress),
-                None => compress(out),
-            };
-            Ok((
-                written.map_err(snapshot::Error::Stream)?.trailer,
-                out.hashed.as_ref().map(Sha256Hasher::digest),
-            ))
-        });
-        written.map(|((trailer, file_digest), bytes)| Stored { bytes, trailer, file_digest })
+
+        let written = destination.write(
+            input,
+            input.bytes().len() as u64 + OVERHEAD_BYTES,
+            progress,
+            |out| {
+                out.hasher = Some(Sha256Hasher::default());
+                let written = match &self.recipients {
+                    Some(recipients) => recipients.encrypt_with_label(label, &mut *out, compress),
+                    None => compress(out),
+                };
+                Ok((
+                    written.map_err(snapshot::Error::Stream)?.trailer,
+                    out.hasher.as_ref().map(Sha256Hasher::digest),
+                ))
+            },
+        );
+        written.map(|((trailer, file_digest), bytes)| PackedFile { bytes, trailer, file_digest })
     }
 }
 

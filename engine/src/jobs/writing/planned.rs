@@ -11,10 +11,11 @@ use crate::{base::staging::Space, error::Error, jobs::reading::json};
 #[non_exhaustive]
 pub struct Planned {
     /// Each file with its length in bytes.
-    #[serde(serialize_with = "files")]
+    #[serde(serialize_with = "serialize_files")]
     pub files: Vec<(PathBuf, u64)>,
-    /// The space that the files need on each filesystem, and the space that was available before the job.
-    #[serde(serialize_with = "space")]
+    /// The space that the files need on each filesystem, and the space that was available before
+    /// the job.
+    #[serde(serialize_with = "serialize_space")]
     pub space: Vec<Space>,
 }
 
@@ -34,7 +35,10 @@ impl Planned {
     }
 }
 
-fn files<S: Serializer>(files: &[(PathBuf, u64)], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_files<S: Serializer>(
+    files: &[(PathBuf, u64)],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct File<'f> {
         #[serde(serialize_with = "json::path")]
@@ -44,7 +48,7 @@ fn files<S: Serializer>(files: &[(PathBuf, u64)], serializer: S) -> Result<S::Ok
     serializer.collect_seq(files.iter().map(|(path, bytes)| File { path, bytes: *bytes }))
 }
 
-fn space<S: Serializer>(space: &[Space], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_space<S: Serializer>(space: &[Space], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct Needed<'s> {
         #[serde(serialize_with = "json::path")]

@@ -16,8 +16,8 @@ use crate::{
 /// are the paths of the input.
 ///
 /// # Errors
-/// If a data dir lies inside a source, the options do not describe a valid cluster, or a file already exists at a
-/// target.
+/// If a data dir lies inside a source, the options do not describe a valid cluster, or a file
+/// already exists at a target.
 pub fn restore_plan(
     sources: &[&Path],
     options: &Options,
@@ -27,21 +27,22 @@ pub fn restore_plan(
     let refuse_if_inside_input = |output_dir: &PathBuf| apart(sources, output_dir);
     output_dirs.iter().try_for_each(refuse_if_inside_input)?;
 
-    let report_leftovers_of_killed_runs = |target: &Path| report_remains(target, progress);
     for output_dir in &output_dirs {
-        report_leftovers_of_killed_runs(output_dir);
+        report_remains(output_dir, progress);
     }
 
     let plan = Plan::new(options).map_err(|error| explain_planning_error(error, &output_dirs))?;
     for target in plan.targets() {
         let is_already_reported = output_dirs.iter().any(|output_dir| output_dir == target);
         if !is_already_reported {
-            report_leftovers_of_killed_runs(target);
+            report_remains(target, progress);
         }
     }
     Ok(plan)
 }
 
+/// Adds a hint to `error`, and says which files are in the way or may be left from a killed
+/// restore.
 fn explain_planning_error(error: restore::Error, output_dirs: &[PathBuf]) -> Error {
     let files_in_the_way = restore::describe_files_in_the_way(&error);
 
@@ -68,28 +69,28 @@ pub fn restore_error(error: restore::Error) -> Error {
     }
 }
 
-/// Returns the directories that the restore creates, as far as `target` names them.
+/// Returns the directories that the restore creates, as far as `target` names them, with their
+/// symbolic links resolved.
 fn resolve_output_dirs(target: &Target) -> Result<Vec<PathBuf>, Error> {
-    let resolve_symlinks = directory;
-
     match target {
         Target::One { data_dir, wal_dir, .. } => {
-            let data_dir = resolve_symlinks(data_dir)?;
+            let data_dir = directory(data_dir)?;
             let member_dir = data_dir.join("member");
-            let wal_dir = wal_dir.as_deref().map(resolve_symlinks).transpose()?;
+            let wal_dir = wal_dir.as_deref().map(directory).transpose()?;
             Ok([data_dir, member_dir].into_iter().chain(wal_dir).collect())
         }
         Target::All { root, wal_root } => {
             let roots = [Some(root.as_path()), wal_root.as_deref()];
-            roots.into_iter().flatten().map(resolve_symlinks).collect()
+            roots.into_iter().flatten().map(directory).collect()
         }
     }
 }
 
-/// A killed restore can leave finished WAL dirs, or the data dirs of some members. If this is
-/// likely, the message says so.
+/// Returns the message that nothing was written. A killed restore can leave finished WAL dirs, or
+/// the data dirs of some members, so the message names the existing dirs if temporary files suggest
+/// that.
 fn nothing_written_message(output_dirs: &[PathBuf]) -> String {
-    let may_earlier_restore_have_been_killed = output_dirs.iter().any(|output_dir| {
+    let has_leftovers = output_dirs.iter().any(|output_dir| {
         let leftovers_beside_dir = remains(output_dir);
         !leftovers_beside_dir.is_empty() || contains_temporary_file(output_dir)
     });
@@ -98,7 +99,7 @@ fn nothing_written_message(output_dirs: &[PathBuf]) -> String {
         .filter(|output_dir| output_dir.exists())
         .map(|output_dir| output_dir.display().to_string())
         .collect();
-    if !may_earlier_restore_have_been_killed || existing_dirs.is_empty() {
+    if !has_leftovers || existing_dirs.is_empty() {
         return "nothing was written".to_owned();
     }
 
@@ -108,6 +109,7 @@ fn nothing_written_message(output_dirs: &[PathBuf]) -> String {
     )
 }
 
+/// Whether the name of an entry in `directory` ends in `.tmp-` and a number.
 fn contains_temporary_file(directory: &Path) -> bool {
     let Ok(entries) = fs::read_dir(directory) else { return false };
 

@@ -8,8 +8,8 @@ use crate::{
     keyspace::mvcc::rules::SMALL,
 };
 
-/// Creates an unnamed file on the filesystem of `output`. Returns `None` if that may be a mounted bucket, which would
-/// upload the file and keep it.
+/// Creates an unnamed file on the filesystem of `output`. Returns `None` if that may be a mounted
+/// bucket, which would upload the file and keep it.
 ///
 /// # Errors
 /// If the system cannot create the file.
@@ -18,15 +18,16 @@ pub fn unnamed(output: &Path) -> io::Result<Option<File>> {
     (!os::is_fuse(directory)).then(|| tempfile::tempfile_in(directory)).transpose()
 }
 
-/// The nearest existing directory above `output`.
+/// Returns the nearest existing directory above `output`.
 pub(crate) fn nearest_existing_ancestor(output: &Path) -> &Path {
     let existing =
         parent(output).ancestors().find(|above| above.is_dir()).unwrap_or(Path::new("."));
     if existing.as_os_str().is_empty() { Path::new(".") } else { existing }
 }
 
-/// Creates an unnamed file for data that does not fit into memory, on the filesystem of `output` or in the system's
-/// temporary directory. Returns `None` if the system cannot create it; the job then needs more memory.
+/// Creates an unnamed file for data that does not fit into memory, on the filesystem of `output` or
+/// in the system's temporary directory. Returns `None` if the system cannot create it; the job then
+/// needs more memory.
 pub fn scratch(output: Option<&Path>) -> Option<File> {
     output.map_or(Ok(None), unnamed).ok()?.or_else(|| tempfile::tempfile().ok())
 }

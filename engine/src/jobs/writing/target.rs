@@ -15,7 +15,8 @@ use crate::{
     input::archive::is_url,
 };
 
-/// Resolves and checks the path `out` of an output of this `kind`. `sources` are the paths of the input.
+/// Resolves and checks the path `out` of an output of this `kind`. `sources` are the paths of the
+/// input.
 ///
 /// # Errors
 /// If `out` lies inside a source, is something that must not be overwritten, or cannot be written.
@@ -100,7 +101,7 @@ pub fn new_directory(
     Ok(directory)
 }
 
-/// Reports the temporary files that killed runs left next to `target` to `progress`.
+/// Tells `progress` about the temporary files that killed runs left next to `target`.
 pub fn report_remains(target: &Path, progress: &dyn Progress) {
     remains(target).iter().for_each(|path| progress.remains(path));
 }

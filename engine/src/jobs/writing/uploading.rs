@@ -15,10 +15,11 @@ use crate::{
     jobs::reading::input::archive_error_at,
 };
 
-/// How many bytes are sent between two looks for an interruption.
-const STEP: u64 = 4 << 20;
+/// How many bytes are sent between two checks for an interruption.
+const CHUNK_BYTES: u64 = 4 << 20;
 
-/// Returns the stores if `out` is a URL.
+/// If `out` is a URL, checks that it can name a new object, and returns the object stores. Returns
+/// `None` for a local path.
 ///
 /// # Errors
 /// If the object exists, or its store cannot be reached.
@@ -43,7 +44,8 @@ pub(crate) fn new_object<'u>(
     Ok(Some(stores))
 }
 
-/// Treats a refused look as one that found nothing: credentials may be meant only to write, and the upload checks again.
+/// Treats a lookup that the store denied as one that found nothing. The credentials may only allow
+/// writing, and the upload checks again.
 pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
     found.or_else(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => Ok(T::default()),
@@ -51,7 +53,8 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
     })
 }
 
-/// Asks whether the plain output of an encrypted input may be staged for the object `out`.
+/// Fails unless the decrypted data of an input may pass through a temporary file on its way to the
+/// object `out`.
 pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     // The job may not have opened the input yet.
     unpacking.temp_file_policy.note_decryption();
@@ -61,32 +64,35 @@ pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), E
     })
 }
 
-/// Calls `write` with `out`. If that is a URL, `write` gets a temporary file instead, which is then uploaded.
-/// `write` reads `input`, and `described` returns the parts of the answer that name the output.
+/// Calls `write` with `out`. If that is a URL, `write` gets a temporary file instead, which is then
+/// uploaded. `write` reads `input`. `output_fields` returns the parts of the answer that name the
+/// output, so that the URL can replace the temporary path.
 pub(crate) fn file_or_object<T>(
     (input, out): (&Path, &Path),
     unpacking: &Unpacking,
     progress: &dyn Progress,
     write: impl FnOnce(&Path) -> Result<T, Error>,
-    described: impl FnOnce(&mut T) -> (&mut Output, Option<&mut Planned>),
+    output_fields: impl FnOnce(&mut T) -> (&mut Output, Option<&mut Planned>),
 ) -> Result<T, Error> {
     require_plain_name(out)?;
     let Some(stores) = new_object(out, unpacking)? else { return write(out) };
-    let is_secret =
+    let is_input_encrypted =
         || unpacking.read_first_bytes(input, 64, progress).is_some_and(|head| is_encrypted(&head));
-    if unpacking.has_plaintext() || is_secret() {
+    if unpacking.has_plaintext() || is_input_encrypted() {
         require_staging(out, unpacking)?;
     }
+
     let name = std::env::temp_dir().join("etcdsnap-upload");
     report_remains(&name, progress);
     let directory = Stage::directory(&name)?;
     let path = directory.path().join("output");
     let mut answer = write(&path)?;
-    let (output, planned) = described(&mut answer);
+    let (output, planned) = output_fields(&mut answer);
     if !output.dry_run {
         let file = File::open(&path).map_err(IoError::at("open", &path))?;
         upload(&file, stores, out, progress).map_err(archive_error_at(out))?;
     }
+
     (output.path, output.file) = (out.to_path_buf(), None);
     for (path, _) in planned.into_iter().flat_map(|planned| &mut planned.files) {
         out.clone_into(path);
@@ -99,7 +105,7 @@ fn upload(file: &File, stores: &dyn Stores, out: &Path, progress: &dyn Progress)
     let mut upload = stores.create(out)?;
     loop {
         progress.go_on().map_err(io::Error::other)?;
-        match io::copy(&mut file.take(STEP), &mut upload)? {
+        match io::copy(&mut file.take(CHUNK_BYTES), &mut upload)? {
             0 => return upload.finish(),
             bytes => progress.advance(bytes),
         }

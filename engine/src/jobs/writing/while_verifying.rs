@@ -14,7 +14,8 @@ use crate::{
     error::Error,
 };
 
-/// Runs `write` and `verify` in parallel. If the verification fails, stops `write` and drops its result.
+/// Runs `write` and `verify` in parallel. If the verification fails, stops `write` and drops its
+/// result.
 ///
 /// # Errors
 /// The errors of `verify`. Errors of `write` are in the returned value.
@@ -23,68 +24,70 @@ pub fn write_while_verifying<W: Send, V>(
     write: impl FnOnce(&dyn Progress) -> W + Send,
     verify: impl FnOnce() -> Result<V, Error>,
 ) -> Result<(W, V), Error> {
-    let refused = AtomicBool::new(false);
-    let behind = &Behind { progress, refused: &refused, writing: Mutex::default() };
+    let verify_failed = AtomicBool::new(false);
+    let deferred =
+        &DeferredProgress { progress, verify_failed: &verify_failed, state: Mutex::default() };
     std::thread::scope(|scope| {
-        let writer = scope.spawn(move || write(behind));
+        let writer = scope.spawn(move || write(deferred));
         let verified = verify();
-        refused.store(verified.is_err(), Ordering::Relaxed);
+        verify_failed.store(verified.is_err(), Ordering::Relaxed);
         if verified.is_ok() {
-            behind.show();
+            deferred.show();
         }
         let written = writer.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
         Ok((written, verified?))
     })
 }
 
-/// Hides the progress of `write` while `verify` runs, so that the caller sees one operation at a time, and shows the
-/// rest of it afterwards. Also stops `write` if the verification fails, because it might never finish on a damaged
-/// file.
-struct Behind<'p> {
+/// Hides the progress of `write` while `verify` runs, so that the caller sees one operation at a
+/// time, and shows the rest of it afterwards. Also stops `write` if the verification fails, because
+/// it might never finish on a damaged file.
+struct DeferredProgress<'p> {
     progress: &'p dyn Progress,
-    refused: &'p AtomicBool,
-    writing: Mutex<Writing>,
+    verify_failed: &'p AtomicBool,
+    state: Mutex<WriteProgress>,
 }
 
 /// The progress of `write`.
 #[derive(Default)]
-struct Writing {
+struct WriteProgress {
+    /// Whether the verification has succeeded, so that updates are passed on to the caller.
     shown: bool,
     /// The stages that have begun, with their totals in bytes. The last one is in progress.
     stages: Vec<(&'static str, u64)>,
     /// Bytes done in the last stage.
-    done: u64,
+    done_bytes: u64,
 }
 
-impl Behind<'_> {
-    fn writing(&self) -> MutexGuard<'_, Writing> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+impl DeferredProgress<'_> {
+    fn state(&self) -> MutexGuard<'_, WriteProgress> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts to show the progress of `write`, including what is already done.
     fn show(&self) {
-        let mut writing = self.writing();
-        writing.shown = true;
-        for (stage, total_bytes) in &writing.stages {
+        let mut state = self.state();
+        state.shown = true;
+        for (stage, total_bytes) in &state.stages {
             self.progress.begin(stage, *total_bytes);
         }
-        self.progress.advance(writing.done);
+        self.progress.advance(state.done_bytes);
     }
 }
 
-impl Progress for Behind<'_> {
+impl Progress for DeferredProgress<'_> {
     fn begin(&self, stage: &'static str, total_bytes: u64) {
-        let mut writing = self.writing();
-        writing.stages.push((stage, total_bytes));
-        writing.done = 0;
-        if writing.shown {
+        let mut state = self.state();
+        state.stages.push((stage, total_bytes));
+        state.done_bytes = 0;
+        if state.shown {
             self.progress.begin(stage, total_bytes);
         }
     }
     fn advance(&self, bytes: u64) {
-        let mut writing = self.writing();
-        writing.done = writing.done.saturating_add(bytes);
-        if writing.shown {
+        let mut state = self.state();
+        state.done_bytes = state.done_bytes.saturating_add(bytes);
+        if state.shown {
             self.progress.advance(bytes);
         }
     }
@@ -95,7 +98,7 @@ impl Progress for Behind<'_> {
         self.progress.remains(path);
     }
     fn interrupted(&self) -> bool {
-        self.refused.load(Ordering::Relaxed) || self.progress.interrupted()
+        self.verify_failed.load(Ordering::Relaxed) || self.progress.interrupted()
     }
 }
 

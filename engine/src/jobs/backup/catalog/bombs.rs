@@ -1,13 +1,15 @@
-//! Counts the files of a folder that expand beyond their limit. Each costs as much time as that limit allows.
+//! Counts the decompression bombs in a folder, which are files that unpack to more than their size
+//! limit. Each wastes the time that it takes to reach that limit.
 
 use crate::{
     error::{Cause, Error},
     input::archive::Error::{Bomb, Endless},
 };
 
-/// So many are passed over.
-const MOST: usize = 3;
+/// The number of bombs that is tolerated in one folder.
+const MAX_BOMBS: usize = 3;
 
+/// The number of decompression bombs that were found so far.
 #[derive(Default)]
 pub(in crate::jobs) struct Bombs(usize);
 
@@ -19,8 +21,9 @@ impl Bombs {
         }
     }
 
-    /// Whether so many files of the folder were decompression bombs that no more should be unpacked.
+    /// Whether so many files of the folder were decompression bombs that no more should be
+    /// unpacked.
     pub fn are_too_many(&self) -> bool {
-        self.0 > MOST
+        self.0 > MAX_BOMBS
     }
 }

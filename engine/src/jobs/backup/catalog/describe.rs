@@ -14,10 +14,11 @@ use crate::{
 };
 
 /// A larger file is not unpacked only to learn its cluster.
-const SMALL_BYTES: u64 = 32 << 20;
+const MAX_UNPACKED_FILE_BYTES: u64 = 32 << 20;
 
-/// Describes each of the `items` by its manifest, its name, or its db if that opens quickly. `bombs` counts the files that unpack to an
-/// excessive size; after a few of them, no more files are unpacked. After an interruption, the result lacks the last items.
+/// Describes each of the `items` by its manifest, its name, or its db if that opens quickly. After
+/// a few decompression bombs, no more files are unpacked. After an interruption, the result lacks
+/// the last items.
 pub(in crate::jobs) fn describe_items<'i>(
     items: impl Iterator<Item = &'i Item>,
     reading: &member::Options,
@@ -28,7 +29,8 @@ pub(in crate::jobs) fn describe_items<'i>(
     items.map(|item| describe_item(item, reading, &mut bombs)).collect()
 }
 
-/// The positions of `backups`, from the oldest to the newest. If a copy has given two files the same time, their revisions decide.
+/// Returns the positions of `backups`, from the oldest to the newest. If a copy has given two files
+/// the same time, their revisions decide.
 pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
     let mut positions = Vec::from_iter(0..backups.len());
     positions.stable_sort_by_key(|position| {
@@ -38,8 +40,9 @@ pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
     positions
 }
 
-/// Describes `item` by its manifest, or else by its db if that opens quickly, or else by its name. `bombs` counts the decompression
-/// bombs in this folder. Each wastes time, so no more dbs are opened once there have been too many.
+/// Describes `item` by its manifest, or else by its db if that opens quickly, or else by its name.
+/// `bombs` counts the decompression bombs in this folder. Each wastes time, so no more dbs are
+/// opened once there have been too many.
 fn describe_item(item: &Item, reading: &member::Options, bombs: &mut Bombs) -> BackupFacts {
     let path = &item.file.path;
     let mut facts = facts_of_name(item);
@@ -50,10 +53,12 @@ fn describe_item(item: &Item, reading: &member::Options, bombs: &mut Bombs) -> B
         facts.add_manifest(&manifest.answer);
         return facts;
     }
+
     let opens_quickly = item.role == Role::Backup
         && !bombs.are_too_many()
         && is_local(path)
-        && (item.file.bytes <= SMALL_BYTES || BackupFacts::can_be_mapped(path, reading));
+        && (item.file.bytes <= MAX_UNPACKED_FILE_BYTES
+            || BackupFacts::can_be_mapped(path, reading));
     if opens_quickly {
         match read_item(item, reading, &Silent) {
             Ok(with_db) => return with_db,
@@ -78,8 +83,7 @@ pub(in crate::jobs) fn read_item(
     Ok(facts)
 }
 
-/// Describes the backup `item` by its name, size and file time, without opening it. Its `shape` is its path without dates and
-/// numbers. All files that one backup job (a cron script, say) writes have the same shape, so it identifies that `job`.
+/// Describes the backup `item` by its name, size and file time, without opening it.
 fn facts_of_name(item: &Item) -> BackupFacts {
     BackupFacts {
         path_pattern: item.shape.clone(),

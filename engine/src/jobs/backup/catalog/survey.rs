@@ -1,4 +1,5 @@
-//! Gives each entry in the inventory of a folder its role: a backup, a corrupt backup, or a companion.
+//! Gives each entry in the inventory of a folder its role: a backup, a corrupt backup, or a
+//! companion.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,13 +30,15 @@ use crate::{
 /// Whether to look into subfolders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Depth {
+    /// Only the folder itself is listed.
     Top,
+    /// Its subfolders are searched too, except for hidden ones.
     All,
-    /// Also into hidden folders and members, and behind links.
+    /// Hidden folders and member dirs are searched too, and links are followed.
     Everything,
 }
 
-/// A file or folder on a shelf that is no backup.
+/// A file or folder on a shelf that is not a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Companion {
@@ -58,16 +61,18 @@ impl Companion {
     }
 }
 
-const UNREAD: &str = "cannot be read";
-const FOREIGN: &str = "not checked: the file must be unpacked or decrypted with another tool";
+const UNREADABLE: &str = "cannot be read";
+const NEEDS_OTHER_TOOL: &str =
+    "not checked: the file must be unpacked or decrypted with another tool";
 
 /// What an item is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Role {
     /// Its content shows that it is a backup, or it is encrypted.
     Backup,
-    /// It should be one, but is something else or cannot be read.
+    /// It should be a backup, but is something else or cannot be read.
     Corrupt,
+    /// It is the data dir of a member.
     DataDir,
 }
 
@@ -76,24 +81,29 @@ pub(in crate::jobs) enum Role {
 pub(in crate::jobs) struct Item {
     pub file: Stored,
     pub role: Role,
-    /// What its path below the shelf has in common with the others of its series.
+    /// Its path below the shelf without dates and numbers. All files that one backup job, such as a
+    /// cron script, writes have the same shape.
     pub shape: String,
+    /// The delta snapshots that continue it, if it is a full snapshot of etcd-backup-restore.
     pub chain: Option<Arc<DeltaChain>>,
 }
 
 impl Item {
-    /// The options `reading`, extended so that opening this backup also applies its delta snapshots.
+    /// Returns the options `reading`, extended so that opening this backup also applies its delta
+    /// snapshots.
     pub fn reading(&self, reading: &member::Options) -> member::Options {
         reading.with_job(|job| job.preselected_delta_chain.clone_from(&self.chain))
     }
 
-    /// The delta snapshots of etcd-backup-restore that follow this full snapshot. Other backups have none.
+    /// The delta snapshots of etcd-backup-restore that follow this full snapshot. Other backups
+    /// have none.
     pub fn deltas(&self) -> &[Stored] {
         self.chain.as_ref().map_or(&[], |chain| &chain.deltas)
     }
 
-    /// When this backup was written, without reading it. The time comes from its chain of full and delta snapshots, or from a file name
-    /// that etcd-backup-restore or `save` gave it, or else from the modification time.
+    /// Returns when this backup was written, without reading it. The time comes from its chain of
+    /// full and delta snapshots, or from a file name that etcd-backup-restore or `save` gave it, or
+    /// else from the modification time.
     pub fn time(&self) -> Time {
         let path = &self.file.path;
         let of_chain = self.chain.as_ref().map(|chain| chain.time);
@@ -116,12 +126,12 @@ pub(in crate::jobs) struct Shelf {
     /// The continuous archives. Their runs are among the companions.
     pub archives: BTreeSet<PathBuf>,
     /// Whether it has files that the caller did not want.
-    pub has_more: bool,
+    pub has_unwanted: bool,
 }
 
 impl Shelf {
-    /// Lists the backups in the folder `dir`, and the other files with the reason why each is skipped. `depth` says whether to
-    /// look into subfolders, and `reading` how to open files.
+    /// Lists the backups in the folder `dir`, and the other files with the reason why each is
+    /// skipped. `depth` says whether to look into subfolders, and `reading` how to open files.
     ///
     /// # Errors
     /// If `dir` cannot be listed, or the work was interrupted.
@@ -134,10 +144,12 @@ impl Shelf {
         Self::only(&|_| true, dir, depth, reading, progress)
     }
 
-    /// Lists the backups and the other files in the folder `dir`, and opens no file unless its path `is_wanted`. `has_more` in the result
-    /// says whether that has left any out. A delta without any full snapshot counts as a corrupt backup.
+    /// Lists the backups and the other files in the folder `dir`, and opens no file unless its path
+    /// `is_wanted`. `has_unwanted` in the result says whether that has left any out. A delta
+    /// without any full snapshot counts as a corrupt backup.
     ///
-    /// `depth` says whether to look into subfolders. Only with `Everything` are the files inside a member dir listed on their own.
+    /// `depth` says whether to look into subfolders. Only with `Everything` are the files inside a
+    /// member dir listed on their own.
     pub fn only(
         is_wanted: &dyn Fn(&Path) -> bool,
         dir: &Path,
@@ -149,13 +161,15 @@ impl Shelf {
             (Sieve { is_wanted, top: dir, depth, progress }, Sifted::default());
         let entries = list_entries(&sieve, reading, &mut sifted)?;
         let Sifted { mut companions, chains, orphans, unwanted } = sifted;
+
         let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
         let members = set_of(members.map(|entry| entry.path.clone()));
         let is_in_member = |path: &Path| path.ancestors().skip(1).any(|dir| members.contains(dir));
         let is_shown = |path: &Path| depth == Depth::Everything || !is_in_member(path);
         companions.retain(|it| is_shown(&it.path));
-        let has_more = unwanted.iter().any(|path| is_shown(path));
-        let shelf = Self { companions, has_more, ..Self::default() };
+        let has_unwanted = unwanted.iter().any(|path| is_shown(path));
+
+        let shelf = Self { companions, has_unwanted, ..Self::default() };
         let mut survey = Survey { sieve, reading, chains, shelf };
         for delta in orphans {
             survey.add_item(delta, Role::Corrupt);
@@ -165,6 +179,7 @@ impl Shelf {
                 survey.add_entry(entry)?;
             }
         }
+
         let mut shelf = survey.shelf;
         shelf.items.stable_sort_by(|one, other| one.file.path.cmp(&other.file.path));
         shelf.companions.stable_sort_by(|one, other| one.path.cmp(&other.path));
@@ -172,10 +187,9 @@ impl Shelf {
     }
 }
 
-/// Lists the folder at the top of `sieve`. The sieve takes out what a name alone decides, such as unfinished files and hidden folders,
-/// and collects that in `sifted`, so that it is never opened. If the folder is itself a run of a continuous archive, it is one entry.
-///
-/// Such a run has snapshots and the WAL entries that continue them, which belong together.
+/// Lists the folder `sieve.top`. Entries that the sieve classifies by name, such as unfinished
+/// files and hidden folders, go to `sifted` and are never opened. A folder that is itself a run of
+/// a continuous archive is one entry, because its snapshots and WAL entries belong together.
 fn list_entries(
     sieve: &Sieve<'_>,
     reading: &member::Options,
@@ -196,6 +210,7 @@ fn list_entries(
     })
 }
 
+/// Builds a [`Shelf`] from the entries of an inventory.
 struct Survey<'s> {
     sieve: Sieve<'s>,
     reading: &'s member::Options,
@@ -204,8 +219,9 @@ struct Survey<'s> {
 }
 
 impl Survey<'_> {
-    /// Adds `entry` to the listing of the folder: as an item, which is a backup that the caller will verify or count, or as a
-    /// companion, which is only named with the reason why it is skipped.
+    /// Adds `entry` to the listing of the folder: as an item, which is a backup that the caller
+    /// will verify or count, or as a companion, which is only named with the reason why it is
+    /// skipped.
     fn add_entry(&mut self, entry: Entry) -> Result<(), Error> {
         let path = entry.path.as_path();
         // Only a regular file has both a size and a time.
@@ -220,7 +236,8 @@ impl Survey<'_> {
             return Ok(());
         }
         match (&entry.kind, entry.read_error()) {
-            // A folder of a continuous archive. Its snapshots look like backups, but the WAL entries stored with them need them.
+            // A folder of a continuous archive. Its snapshots look like backups, but the WAL
+            // entries stored with them need them.
             (EntryKind::ContinuousArchiveDir, _) => {
                 self.shelf.archives.extend(path.parent().map(Path::to_owned));
                 let reason = "a part of a continuous archive, which is verified on its own";
@@ -238,9 +255,10 @@ impl Survey<'_> {
             }
             // A search through all folders names what it cannot read, and goes on.
             (_, Some(_)) if self.sieve.depth == Depth::Everything => {
-                self.add_companion(path, UNREAD, entry.may_hold_data());
+                self.add_companion(path, UNREADABLE, entry.may_hold_data());
             }
-            // The backups in a folder that cannot be read are unknown, so it must not pass in silence.
+            // The backups in a folder that cannot be read are unknown, so it must not pass in
+            // silence.
             (_, Some(_)) if is_local(path) => self.add_directory(path, Role::Corrupt)?,
             // An object store that fails to list one prefix has failed as a whole.
             (_, Some(error)) => {
@@ -252,7 +270,8 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Lists `path` as something that is not treated as a backup, with the `reason` to show to the user.
+    /// Lists `path` as something that is not treated as a backup, with the `reason` to show to the
+    /// user.
     fn add_companion(&mut self, path: &Path, reason: &'static str, may_hold_data: bool) {
         self.shelf.companions.push(Companion::new(path, reason, may_hold_data));
     }
@@ -266,12 +285,12 @@ impl Survey<'_> {
             .is_empty()
     }
 
-    /// Adds the directory at `path` to the listing (`shelf`) as one backup, with its size and the time of its db. `role` says
-    /// whether it is a data dir or is unreadable. If the caller's filter rejects the path, `has_more` only records that something
-    /// was left out.
+    /// Adds the directory at `path` to the listing (`shelf`) as one backup, with its size and the
+    /// time of its db. `role` says whether it is a data dir or is unreadable. If the caller's
+    /// filter rejects the path, `has_unwanted` only records that something was left out.
     fn add_directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
         if !(self.sieve.is_wanted)(path) {
-            self.shelf.has_more = true;
+            self.shelf.has_unwanted = true;
             return Ok(());
         }
         let db = locate(path).ok().map(|Located { db, .. }| db).filter(|db| db.exists());
@@ -282,25 +301,25 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Adds `file` to the listing of the folder as a backup with this `role`, together with its deltas. Its `shape` is its path without
-    /// dates and numbers, which is equal for all backups of one job.
+    /// Adds `file` to the shelf as a backup with this `role`, together with its deltas.
     fn add_item(&mut self, file: Stored, role: Role) {
-        let below = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
-        // The snapshots of etcd-backup-restore all get one placeholder name, because their suffixes change with its settings.
+        let relative = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
+        // The snapshots of etcd-backup-restore all get one placeholder name, because their suffixes
+        // change with its settings.
         let shape = shelf::mask_varying_parts(
-            &FullOrDeltaSnapshotName::parse(below)
-                .map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
+            &FullOrDeltaSnapshotName::parse(relative)
+                .map_or(relative.to_path_buf(), |_| relative.with_file_name("Full-0")),
         );
         let chain = self.chains.get(&file.path).cloned();
         self.shelf.items.push(Item { file, role, shape, chain });
     }
 }
 
-/// How `list`, `verify` and `prune` treat a file of this `kind` in a folder of backups: as a backup, as a corrupt backup, or, with the
-/// phrase in the error, not at all.
+/// Returns the role of a file of this `kind` in a folder of backups. An `Err` has the reason why it
+/// is skipped.
 ///
-/// A file is corrupt if it should be a backup that we can read, but is not. One whose name already says that another program must open
-/// it, such as `.gpg`, is skipped.
+/// A file is corrupt if it should be a backup that we can read, but is not. One whose name already
+/// says that another program must open it, such as `.gpg`, is skipped.
 fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
     match kind {
         EntryKind::Backup
@@ -311,10 +330,10 @@ fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
         | EntryKind::Foreign
         | EntryKind::Unread(_)
         | EntryKind::Locked(Needs::Program { is_unexpected: true }) => Ok(Role::Corrupt),
-        EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(FOREIGN),
+        EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(NEEDS_OTHER_TOOL),
         EntryKind::RedactedCopy => Err("a redacted copy, not a backup"),
         EntryKind::UnfinishedBackup => Err(UNFINISHED),
-        EntryKind::UnreadableWithoutBackupName { .. } => Err(UNREAD),
+        EntryKind::UnreadableWithoutBackupName { .. } => Err(UNREADABLE),
         _ => Err("contains no database"),
     }
 }

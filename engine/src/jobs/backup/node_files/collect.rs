@@ -1,4 +1,4 @@
-//! Takes the files of a node.
+//! Reads the certificates and configuration of a node into memory.
 
 use std::{
     collections::BTreeSet,
@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::{
     files::{
-        Content, Entry, MOST_BYTES, MOST_ENTRIES, MOST_LINKS, NodeFiles, below, beside, is_hidden,
-        link_target, normal, refused,
+        Content, Entry, KEPT_MODE_BITS, MAX_BYTES, MAX_ENTRIES, MAX_LINKS, NodeFiles, is_hidden,
+        link_target, normalize, refusal, resolve_from, under_root,
     },
     settings::{self, KUBELET_CONF, KUBELET_CONFIG, KUBELET_DROP_INS, KUBELET_FLAGS, document},
 };
@@ -24,28 +24,29 @@ use crate::{
 };
 
 impl NodeFiles {
-    /// Takes the files of the kubeadm node whose file system lies at `root`.
+    /// Reads the certificates and configuration of the kubeadm node whose file system lies at
+    /// `root`.
     ///
     /// # Errors
     /// If it is no control plane node, or a file is missing, unreadable or too large.
     pub fn collect(root: &Path) -> Result<Self, Error> {
-        let mut node = Collector { root, files: Self::default(), left_bytes: MOST_BYTES };
-        node.kubelet()?;
-        node.tree("/etc/kubernetes/pki".as_ref())?;
-        for path in node.children("/etc/kubernetes".as_ref())? {
+        let mut collector = Collector { root, files: Self::default(), remaining_bytes: MAX_BYTES };
+        collector.add_kubelet_files()?;
+        collector.add_tree("/etc/kubernetes/pki".as_ref())?;
+        for path in collector.children("/etc/kubernetes".as_ref())? {
             if path.extension().is_some_and(|it| it == "conf") {
-                node.with_named(&path, None, Need::IfThere)?;
+                collector.add_with_references(&path, None, Need::IfPresent)?;
             }
         }
-        let config = document(node.files.get(KUBELET_CONFIG.as_ref()).unwrap_or_default());
-        for path in node.children(&settings::manifest_dir(&config))? {
-            node.take(&path, Need::IfThere)?;
+        let config = document(collector.files.get(KUBELET_CONFIG.as_ref()).unwrap_or_default());
+        for path in collector.children(&settings::manifest_dir(&config))? {
+            collector.add_path(&path, Need::IfPresent)?;
         }
-        node.files.pods().iter().try_for_each(|pod| node.pod(pod))?;
-        node.files.validate().map_err(|why| {
-            refused(root, format!("this is not a complete kubeadm control plane node: {why}"))
+        collector.files.pods().iter().try_for_each(|pod| collector.add_pod_files(pod))?;
+        collector.files.validate().map_err(|why| {
+            refusal(root, format!("this is not a complete kubeadm control plane node: {why}"))
         })?;
-        Ok(node.files)
+        Ok(collector.files)
     }
 }
 
@@ -53,61 +54,73 @@ impl NodeFiles {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Need {
     Always,
-    IfThere,
+    IfPresent,
 }
 
+/// Collects the files of the node at `root`. All other paths are as the node sees them.
 struct Collector<'r> {
     root: &'r Path,
     files: NodeFiles,
-    left_bytes: u64,
+    remaining_bytes: u64,
 }
 
 impl Collector<'_> {
-    fn kubelet(&mut self) -> Result<(), Error> {
-        self.with_named(KUBELET_CONFIG.as_ref(), None, Need::Always)?;
-        self.with_named(KUBELET_CONF.as_ref(), None, Need::Always)?;
-        self.take("/var/lib/kubelet/instance-config.yaml".as_ref(), Need::IfThere)?;
-        self.tree("/var/lib/kubelet/pki".as_ref())?;
+    /// Adds the kubelet's configuration, kubeconfig and certificates, the files that set its flags,
+    /// and the files that those flags name.
+    fn add_kubelet_files(&mut self) -> Result<(), Error> {
+        self.add_with_references(KUBELET_CONFIG.as_ref(), None, Need::Always)?;
+        self.add_with_references(KUBELET_CONF.as_ref(), None, Need::Always)?;
+        self.add_path("/var/lib/kubelet/instance-config.yaml".as_ref(), Need::IfPresent)?;
+        self.add_tree("/var/lib/kubelet/pki".as_ref())?;
+
         let mut drop_ins = self.children(KUBELET_DROP_INS.as_ref())?;
-        // The hold of a stopped node is no setting.
+        // The drop-in with which etcdsnap keeps the kubelet stopped is not a setting of the node.
         drop_ins.retain(|path| !path.to_string_lossy().contains("etcdsnap"));
         for path in KUBELET_FLAGS.map(PathBuf::from).into_iter().chain(drop_ins) {
-            if !self.find(&path, Need::IfThere)?.is_some_and(|it| it.is_file()) {
+            if !self.metadata(&path, Need::IfPresent)?.is_some_and(|it| it.is_file()) {
                 continue;
             }
             let words = settings::words(&self.read(&path)?);
-            // The packages bring a file that sets nothing.
+            // The kubelet's packages install a file that sets nothing, which is skipped.
             if words.iter().any(|word| word != "KUBELET_EXTRA_ARGS") {
-                self.take(&path, Need::Always)?;
+                self.add_path(&path, Need::Always)?;
             }
-            settings::in_kubelet_flags(&words).try_for_each(|named| self.tree(&normal(named)))?;
+            settings::kubelet_config_paths(&words)
+                .try_for_each(|named| self.add_tree(&normalize(named)))?;
         }
         Ok(())
     }
 
-    fn pod(&mut self, pod: &Value) -> Result<(), Error> {
-        let own = settings::control_plane(pod);
-        // What the flags of other programs mean is unknown.
-        let others = Manifest::containers(pod);
-        for (containers, need) in [(&own, Need::Always), (&others, Need::IfThere)] {
+    /// Adds the configuration that the containers of a static Pod name in their flags, or mount
+    /// from the node.
+    fn add_pod_files(&mut self, pod: &Value) -> Result<(), Error> {
+        let control_plane = settings::control_plane(pod);
+        // The meaning of other programs' flags is unknown, so the files that they name may be
+        // absent.
+        let all_containers = Manifest::containers(pod);
+        for (containers, need) in
+            [(&control_plane, Need::Always), (&all_containers, Need::IfPresent)]
+        {
             for container in containers {
-                for path in settings::flagged(container) {
-                    self.with_named(path.as_ref(), Some(container), need)?;
+                for path in settings::config_paths(container) {
+                    self.add_with_references(path.as_ref(), Some(container), need)?;
                 }
             }
         }
-        // A load balancer, for one, finds its configuration without a flag.
-        for container in &others {
-            for mounted in container.mounted().iter().map(|path| normal(path)) {
-                if !settings::may_configure(container, &mounted) {
+
+        // Some programs, such as a load balancer, find their configuration in a mount without a
+        // flag.
+        for container in &all_containers {
+            for mounted in container.mounted().iter().map(|path| normalize(path)) {
+                if !settings::may_be_config(container, &mounted) {
                     continue;
                 }
-                let is_of_program =
-                    own.is_empty() && mounted.parent().is_some_and(|it| it.starts_with("/etc"));
-                match self.find(&mounted, Need::IfThere)? {
-                    Some(found) if found.is_file() => self.take(&mounted, Need::Always)?,
-                    Some(_) if is_of_program && mounted != Path::new("/etc/kubernetes") => {
-                        self.tree(&mounted)?
+                let is_config_dir = control_plane.is_empty()
+                    && mounted.parent().is_some_and(|it| it.starts_with("/etc"));
+                match self.metadata(&mounted, Need::IfPresent)? {
+                    Some(found) if found.is_file() => self.add_path(&mounted, Need::Always)?,
+                    Some(_) if is_config_dir && mounted != Path::new("/etc/kubernetes") => {
+                        self.add_tree(&mounted)?
                     }
                     _ => {}
                 }
@@ -116,8 +129,9 @@ impl Collector<'_> {
         Ok(())
     }
 
-    /// Takes a file, the files that it names, and so on. The paths are those of the `container`, or else of the node.
-    fn with_named(
+    /// Adds the file `first`, the files that it names, and so on. The paths are those of the
+    /// `container`, or else of the node.
+    fn add_with_references(
         &mut self,
         first: &Path,
         container: Option<&Manifest>,
@@ -126,26 +140,29 @@ impl Collector<'_> {
         let (mut pending, mut seen) = (vec![first.to_owned()], BTreeSet::new());
         while let Some(named) = pending.pop() {
             let path = container.map_or(Some(named.clone()), |it| it.on_node(named.to_str()?));
-            let Some(path) = path.map(|it| normal(&it)).filter(|it| seen.insert(it.clone())) else {
+            let Some(path) = path.map(|it| normalize(&it)).filter(|it| seen.insert(it.clone()))
+            else {
                 continue;
             };
-            if need == Need::IfThere
-                && container.is_some_and(|it| !settings::may_configure(it, &path))
+            if need == Need::IfPresent
+                && container.is_some_and(|it| !settings::may_be_config(it, &path))
             {
                 continue;
             }
-            self.take(&path, need)?;
+            self.add_path(&path, need)?;
             let document = document(self.files.get(&path).unwrap_or_default());
-            pending.extend(settings::in_document(&document).iter().map(|it| beside(&named, it)));
+            pending.extend(
+                settings::referenced_files(&document).iter().map(|it| resolve_from(&named, it)),
+            );
         }
         Ok(())
     }
 
-    /// Takes all that lies at or below `top`.
-    fn tree(&mut self, top: &Path) -> Result<(), Error> {
+    /// Adds `top` and everything below it, except for hidden files, logs and data.
+    fn add_tree(&mut self, top: &Path) -> Result<(), Error> {
         let mut pending = vec![top.to_owned()];
         while let Some(path) = pending.pop() {
-            self.take(&path, Need::IfThere)?;
+            self.add_path(&path, Need::IfPresent)?;
             pending.extend(
                 self.children(&path)?.into_iter().filter(|it| !settings::is_log_or_data(it)),
             );
@@ -153,105 +170,118 @@ impl Collector<'_> {
         Ok(())
     }
 
-    /// Takes one path with the directories above it. A link stays one if it leads to a file of Kubernetes; any other becomes
-    /// what it leads to.
-    fn take(&mut self, path: &Path, need: Need) -> Result<(), Error> {
+    /// Adds one path with the directories above it. A link is stored as a link if it leads to a
+    /// file in the directories of Kubernetes. Any other link is stored as the file or directory
+    /// that it leads to.
+    fn add_path(&mut self, path: &Path, need: Need) -> Result<(), Error> {
         let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
-        let Some(found) = self.find(path, need)? else { return Ok(()) };
-        if self.files.0.contains_key(path) || !(found.is_file() || found.is_dir()) {
+        let Some(metadata) = self.metadata(path, need)? else { return Ok(()) };
+        if self.files.0.contains_key(path) || !(metadata.is_file() || metadata.is_dir()) {
             return Ok(());
         }
-        if self.files.0.len() >= MOST_ENTRIES {
-            return Err(refused(
+        if self.files.0.len() >= MAX_ENTRIES {
+            return Err(refusal(
                 path,
                 format!(
-                    "the node has more than {MOST_ENTRIES} configuration files: move the unneeded files elsewhere"
+                    "the node has more than {MAX_ENTRIES} configuration files: move the unneeded files elsewhere"
                 ),
             ));
         }
-        self.take(parent, Need::Always)?;
-        let written = self.real(parent).and_then(|it| fs::read_link(it.join(name))).ok();
-        // Behind a linked directory, `..` means another one than it will after a restore.
-        let is_direct = self.real(parent).is_ok_and(|it| it == below(self.root, parent));
-        let target = written
+        self.add_path(parent, Need::Always)?;
+
+        let link_text = self.real_path(parent).and_then(|it| fs::read_link(it.join(name))).ok();
+        // Behind a linked directory, `..` leads to a different directory than it will after a
+        // restore.
+        let is_direct = self.real_path(parent).is_ok_and(|it| it == under_root(self.root, parent));
+        let target = link_text
             .as_ref()
             .filter(|it| is_direct || !it.iter().any(|part| part == ".."))
             .and_then(|it| link_target(path, it));
-        let content = match written.zip(target) {
-            _ if found.is_dir() => Content::Directory,
-            Some((written, target)) => {
-                self.take(&target, Need::Always)?;
-                Content::Link(written)
+        let content = match link_text.zip(target) {
+            _ if metadata.is_dir() => Content::Directory,
+            Some((link_text, target)) => {
+                self.add_path(&target, Need::Always)?;
+                Content::Link(link_text)
             }
             _ => Content::File(self.read(path)?),
         };
-        let entry =
-            Entry { content, mode: found.mode() & 0o1777, uid: found.uid(), gid: found.gid() };
+        let entry = Entry {
+            content,
+            mode: metadata.mode() & KEPT_MODE_BITS,
+            uid: metadata.uid(),
+            gid: metadata.gid(),
+        };
         self.files.0.insert(path.to_owned(), entry);
         Ok(())
     }
 
+    /// Reads a file, and counts its length towards the limit for all files.
     fn read(&mut self, path: &Path) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
-        self.real(path)
-            .and_then(|real| {
-                os::open_input(&real)?.take(self.left_bytes + 1).read_to_end(&mut bytes)
+        self.real_path(path)
+            .and_then(|real_path| {
+                os::open_input(&real_path)?.take(self.remaining_bytes + 1).read_to_end(&mut bytes)
             })
-            .map_err(IoError::at("read", &below(self.root, path)))?;
-        self.left_bytes = self.left_bytes.checked_sub(bytes.len() as u64).ok_or_else(|| {
-            refused(
+            .map_err(IoError::at("read", &under_root(self.root, path)))?;
+        self.remaining_bytes = self.remaining_bytes.checked_sub(bytes.len() as u64).ok_or_else(|| {
+            refusal(
                 path,
                 format!(
                     "the node's configuration exceeds {} when this file is included: move the file elsewhere",
-                    size(MOST_BYTES)
+                    size(MAX_BYTES)
                 ),
             )
         })?;
         Ok(bytes)
     }
 
-    fn find(&self, path: &Path, need: Need) -> Result<Option<Metadata>, IoError> {
+    /// Returns the metadata of what `path` leads to, or `None` if it is absent and `need` allows
+    /// that.
+    fn metadata(&self, path: &Path, need: Need) -> Result<Option<Metadata>, IoError> {
         use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound};
-        match self.real(path).and_then(fs::symlink_metadata) {
+        match self.real_path(path).and_then(fs::symlink_metadata) {
             Err(error)
-                if need == Need::IfThere
+                if need == Need::IfPresent
                     && matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) =>
             {
                 Ok(None)
             }
-            found => found.map(Some).map_err(IoError::at("read", &below(self.root, path))),
+            found => found.map(Some).map_err(IoError::at("read", &under_root(self.root, path))),
         }
     }
 
-    /// What is in a directory, without hidden files such as those that a restore has set aside.
+    /// Lists a directory, without hidden files such as those that a restore has set aside.
     fn children(&self, path: &Path) -> Result<Vec<PathBuf>, IoError> {
-        if !self.find(path, Need::IfThere)?.is_some_and(|it| it.is_dir()) {
+        if !self.metadata(path, Need::IfPresent)?.is_some_and(|it| it.is_dir()) {
             return Ok(Vec::new());
         }
         let list = || -> io::Result<Vec<PathBuf>> {
-            fs::read_dir(self.real(path)?)?.map(|entry| Ok(path.join(entry?.file_name()))).collect()
+            fs::read_dir(self.real_path(path)?)?
+                .map(|entry| Ok(path.join(entry?.file_name())))
+                .collect()
         };
-        let all = list().map_err(IoError::at("list", &below(self.root, path)))?;
-        Ok(all.into_iter().filter(|it| !is_hidden(it)).collect())
+        let children = list().map_err(IoError::at("list", &under_root(self.root, path)))?;
+        Ok(children.into_iter().filter(|it| !is_hidden(it)).collect())
     }
 
-    /// Follows the links in `path` as the node would. In a container, an absolute one would otherwise leave the root.
-    fn real(&self, path: &Path) -> io::Result<PathBuf> {
+    /// Follows the links in `path` as the node would, and returns the local path. If the node is
+    /// mounted into a container, an absolute link would otherwise lead out of `root`.
+    fn real_path(&self, path: &Path) -> io::Result<PathBuf> {
         let parts = |path: &Path| Vec::from_iter(path.iter().rev().map(PathBuf::from));
-        let (mut done, mut pending, mut links) = (PathBuf::from("/"), parts(path), 0);
+        let (mut resolved, mut pending, mut links) = (PathBuf::from("/"), parts(path), 0);
         while let Some(part) = pending.pop() {
-            let next = normal(&done.join(part));
-            match next.parent().and_then(|_| fs::read_link(below(self.root, &next)).ok()) {
-                Some(_) if links == MOST_LINKS => {
+            let next = normalize(&resolved.join(part));
+            match next.parent().and_then(|_| fs::read_link(under_root(self.root, &next)).ok()) {
+                Some(_) if links == MAX_LINKS => {
                     return Err(io::Error::other("too many levels of symbolic links"));
                 }
                 Some(target) => {
                     links += 1;
                     pending.extend(parts(&target));
                 }
-                None => done = next,
+                None => resolved = next,
             }
         }
-        Ok(below(self.root, &done))
+        Ok(under_root(self.root, &resolved))
     }
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{
     NodeFiles,
-    encrypted::start_of,
+    encrypted::value_start,
     settings::{self, ApiSettings},
 };
 use crate::{
@@ -27,11 +27,12 @@ use crate::{
     },
 };
 
-/// The ConfigMaps of `kube-system` with the cluster's CA, and their fields. The second also keeps each CA that was ever used.
-const PUBLISHED: [(&str, &str); 2] =
+/// The ConfigMaps of `kube-system` with the cluster's CA, and their fields. The second also keeps
+/// each CA that was ever used.
+const CA_CONFIG_MAPS: [(&str, &str); 2] =
     [("kube-root-ca.crt", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")];
 
-/// What an API server must share with its store.
+/// The key prefix, the CAs and the encryption keys of an API server, which must match its store.
 pub(in crate::jobs) struct Keys {
     prefix: String,
     /// The public keys of the CAs. A renewed CA has another certificate, but the same key.
@@ -41,8 +42,8 @@ pub(in crate::jobs) struct Keys {
 }
 
 impl NodeFiles {
-    /// Compares the CA and the encryption configuration with the store at `path`. What does not fit is damage, and what cannot be
-    /// checked is a warning.
+    /// Compares the CA and the encryption configuration with the store at `path`. A mismatch is
+    /// damage, and what cannot be checked is a warning.
     ///
     /// # Errors
     /// If the store cannot be read.
@@ -61,18 +62,22 @@ impl NodeFiles {
 }
 
 impl Keys {
+    /// Reads the keys from `files`. Returns `None` if no manifest in them runs an API server.
     pub fn in_files(files: &NodeFiles) -> Option<Self> {
-        Self::of(&files.pods(), |path| files.get(path).map(<[u8]>::to_vec))
+        Self::load(&files.pods(), |path| files.get(path).map(<[u8]>::to_vec))
     }
 
-    /// The keys that these manifests of this machine name; `None` if none runs an API server.
+    /// Reads the keys that these `manifests` name from this machine. Returns `None` if none of them
+    /// runs an API server.
     pub fn on_machine<'m>(manifests: impl Iterator<Item = &'m PathBuf>) -> Option<Self> {
         let pods = manifests.map(|path| settings::document(&fs::read(path).unwrap_or_default()));
-        Self::of(&Vec::from_iter(pods), |path| fs::read(path).ok())
+        Self::load(&Vec::from_iter(pods), |path| fs::read(path).ok())
     }
 
-    fn of(pods: &[Value], read: impl Fn(&Path) -> Option<Vec<u8>>) -> Option<Self> {
-        let ApiSettings { prefix, authorities, encryption } = settings::of_api_server(pods)?;
+    /// Loads the keys that the API server and the controller manager among `pods` name. `read`
+    /// returns the content of a file on the node.
+    fn load(pods: &[Value], read: impl Fn(&Path) -> Option<Vec<u8>>) -> Option<Self> {
+        let ApiSettings { prefix, authorities, encryption } = settings::api_settings(pods)?;
         let parse = |path: PathBuf| {
             let bytes = read(&path).ok_or_else(|| format!("{path:?} cannot be read"))?;
             Configuration::parse(&edited::lossy_text(&bytes))
@@ -88,7 +93,8 @@ impl Keys {
         })
     }
 
-    /// What does not fit the store at `revision` is damage, and what cannot be checked is a warning.
+    /// Compares the keys with the store at `revision`. A mismatch is damage, and what cannot be
+    /// checked is a warning.
     pub fn compare(
         &self,
         input: &Input,
@@ -98,18 +104,21 @@ impl Keys {
         self.compare_view(input, &input.view(revision, progress)?, progress)
     }
 
+    /// Like [`Keys::compare`], for a `view` of `input` that is already built.
     pub fn compare_view(
         &self,
         input: &Input,
         view: &View<'_>,
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
-        let authority = self.authority(input, view)?;
-        Ok(authority.into_iter().chain(self.objects(input, view, progress)?).collect())
+        let ca_finding = self.check_authority(input, view)?;
+        Ok(ca_finding.into_iter().chain(self.check_objects(input, view, progress)?).collect())
     }
 
-    fn authority(&self, input: &Input, view: &View<'_>) -> Result<Option<Finding>, Error> {
-        for (name, field) in PUBLISHED {
+    /// Compares the node's CAs with those in the first of [`CA_CONFIG_MAPS`] that can be read.
+    /// Returns a warning if none can.
+    fn check_authority(&self, input: &Input, view: &View<'_>) -> Result<Option<Finding>, Error> {
+        for (name, field) in CA_CONFIG_MAPS {
             let key = format!("{}/configmaps/kube-system/{name}", self.prefix);
             let Some(record) = view.get(key.as_bytes())? else { continue };
             let value = input.values().get(record.kv.value)?;
@@ -123,13 +132,14 @@ impl Keys {
             let Ok(object) = Object::decode(decrypted.as_deref().unwrap_or(&value)) else {
                 continue;
             };
-            let named = in_pem(object.json()["data"][field].as_str().unwrap_or_default());
-            let Some((last, _)) = named.last() else { continue };
+
+            let published = in_pem(object.json()["data"][field].as_str().unwrap_or_default());
+            let Some((last, _)) = published.last() else { continue };
             let message = format!(
                 "the node's CA belongs to another cluster: ConfigMap {name} contains the CA {:?}, valid from {}",
                 last.subject, last.not_before
             );
-            let fits = named.iter().any(|(_, key)| self.authorities.contains(key));
+            let fits = published.iter().any(|(_, key)| self.authorities.contains(key));
             return Ok((!fits).then(|| Finding::damage(Code::NodeAuthority, Place::File, message)));
         }
         let message = format!(
@@ -139,43 +149,47 @@ impl Keys {
         Ok(Some(Finding::warning(Code::NodeAuthority, Place::File, message)))
     }
 
-    fn objects(
+    /// Checks that the API server could read every object with these encryption keys. Objects that
+    /// fail for the same reason share one finding.
+    fn check_objects(
         &self,
         input: &Input,
         view: &View<'_>,
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
-        const MOST_REASONS: usize = 20;
-        let (form, mut records) = (ValueEncoding::of(&input.db()?), Vec::new());
+        const MAX_REASONS: usize = 20;
+        let (encoding, mut records) = (ValueEncoding::of(&input.db()?), Vec::new());
         for key in view.keys(self.prefix.as_bytes()) {
             let record = view.get(key)?.map(|record| record.kv);
             records.extend(record.filter(|kv| {
-                start_of(input, form, kv.value).is_none_or(|it| Encrypted::parse(it).is_some())
+                value_start(input, encoding, kv.value)
+                    .is_none_or(|it| Encrypted::parse(it).is_some())
                     || self.refuses_plain(key)
             }));
         }
-        let reasons = input
-            .values()
-            .map_records_with_values(&records, progress, |kv| self.unopened(kv.key, kv.value))?;
-        let mut alike = BTreeMap::new();
+        let reasons = input.values().map_records_with_values(&records, progress, |kv| {
+            self.decryption_problem(kv.key, kv.value)
+        })?;
+
+        let mut by_reason = BTreeMap::new();
         for (reason, kv) in reasons.into_iter().zip(&records) {
             if let Some(reason) = reason {
-                alike.entry(reason).or_insert((0, kv.key)).0 += 1;
+                by_reason.entry(reason).or_insert((0, kv.key)).0 += 1;
             }
         }
-        let findings = alike.into_iter().take(MOST_REASONS).map(|(reason, (count, first))| {
+        let findings = by_reason.into_iter().take(MAX_REASONS).map(|(reason, (count, first))| {
             let objects = format!(
                 "{}, such as {}",
                 counted(count, "object", "objects"),
                 first.escape_ascii()
             );
             match reason {
-                Unopened::Closed(why) => Finding::damage(
+                Undecrypted::Closed(why) => Finding::damage(
                     Code::NodeKey,
                     Place::File,
                     format!("the node's encryption keys cannot decrypt {objects}: {why}"),
                 ),
-                Unopened::Kms(why) => Finding::warning(
+                Undecrypted::Kms(why) => Finding::warning(
                     Code::NodeKey,
                     Place::File,
                     format!("did not check the encryption key for {objects}: {why}"),
@@ -187,26 +201,31 @@ impl Keys {
 
     /// Whether the API server reads the object at `key` only if it is encrypted.
     fn refuses_plain(&self, key: &[u8]) -> bool {
-        self.encryption.as_ref().is_ok_and(|all| {
+        self.encryption.as_ref().is_ok_and(|configuration| {
             let object = ObjectKey::parse(&self.prefix, key).filter(|it| !it.is_internal());
             object.is_some_and(|it| {
-                audit(Some(all), (it.group, it.resource), key, None).state == Some(State::Closed)
+                audit(Some(configuration), (it.group, it.resource), key, None).state
+                    == Some(State::Closed)
             })
         })
     }
 
-    fn unopened(&self, key: &[u8], value: &[u8]) -> Option<Unopened> {
+    /// Returns why the object with this `key` and `value` is not known to be readable, or `None` if
+    /// there is no problem.
+    fn decryption_problem(&self, key: &[u8], value: &[u8]) -> Option<Undecrypted> {
         if Encrypted::parse(value).is_none() && self.refuses_plain(key) {
-            return Some(Unopened::Closed(
+            return Some(Undecrypted::Closed(
                 "not encrypted, and the encryption configuration does not contain the provider `identity`"
                     .to_owned(),
             ));
         }
         let (object, value) = (ObjectKey::parse(&self.prefix, key)?, Encrypted::parse(value)?);
         let storage = match &self.encryption {
-            Ok(all) => audit(Some(all), (object.group, object.resource), key, Some(&value)),
+            Ok(configuration) => {
+                audit(Some(configuration), (object.group, object.resource), key, Some(&value))
+            }
             Err(why) => {
-                return Some(Unopened::Closed(format!(
+                return Some(Undecrypted::Closed(format!(
                     "encrypted by {} with key {:?}, and {why}",
                     value.provider.escape_debug(),
                     value.key
@@ -214,16 +233,18 @@ impl Keys {
             }
         };
         storage.reason.map(if storage.state == Some(State::Closed) {
-            Unopened::Closed
+            Undecrypted::Closed
         } else {
-            Unopened::Kms
+            Undecrypted::Kms
         })
     }
 }
 
 /// Why an object was not read.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Unopened {
+enum Undecrypted {
+    /// The API server cannot read it with this configuration.
     Closed(String),
+    /// Only a KMS plugin knows whether it can be decrypted.
     Kms(String),
 }

@@ -1,7 +1,9 @@
-//! The files that a kubeadm node needs besides etcd's data: its PKI, manifests, kubeconfigs and settings.
+//! The files that a kubeadm node needs besides etcd's data: its PKI, manifests, kubeconfigs and
+//! settings.
 //!
-//! `collect` takes them from a node, `pair` keeps them in an encrypted tar beside a backup, and `place` gives them to another
-//! machine. `fit` compares them with a store. They stay in memory on their way. Start at [`NodeFiles`].
+//! `collect` reads them from a node, `pair` stores them in an encrypted tar (the *bundle*) beside a
+//! backup, and `place` writes them to another machine. `fit` compares them with a store. They stay
+//! in memory on their way. Start at [`NodeFiles`].
 
 mod collect;
 mod encrypted;
@@ -18,6 +20,6 @@ pub use files::NodeFiles;
 pub(in crate::jobs) use fit::Keys;
 pub use pair::Kept;
 pub(super) use pair::{
-    are_written, check, has_node_files, keep, reencrypt, require_encrypted_file_if_requested,
+    are_written, check, check_destination, has_node_files, reencrypt, save_bundle,
 };
 pub use place::{Change, Placement, Step};

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::{
     Keys, NodeFiles,
-    files::{MOST_BYTES, refused},
+    files::{MAX_BYTES, refusal},
     packed,
 };
 use crate::{
@@ -55,14 +55,11 @@ pub struct Kept {
     pub fault: Option<SystemFault>,
 }
 
-/// Refuses an output beside which the node files of `options` cannot lie.
-pub(in crate::jobs) fn require_encrypted_file_if_requested(
-    output: &Output,
-    options: &Options,
-) -> Result<(), Error> {
+/// If `options` ask for node files, refuses an output that is a stream or is not encrypted.
+pub(in crate::jobs) fn check_destination(output: &Output, options: &Options) -> Result<(), Error> {
     match options.node_files {
-        Some(_) if options.packing.recipients.is_none() => Err(refused(&output.path, UNENCRYPTED)),
-        Some(_) if is_stream(output) => Err(refused(&output.path, STREAMED)),
+        Some(_) if options.packing.recipients.is_none() => Err(refusal(&output.path, UNENCRYPTED)),
+        Some(_) if is_stream(output) => Err(refusal(&output.path, STREAMED)),
         _ => Ok(()),
     }
 }
@@ -71,48 +68,46 @@ fn is_stream(output: &Output) -> bool {
     output.file.is_none() && !is_url(&output.path)
 }
 
-/// Saves the files of the node at `root` beside the snapshot of `input`, if they fit. Adds warnings to `findings`.
-pub(in crate::jobs) fn keep(
+/// Saves the files of the node at `root` beside the snapshot of `input`, unless they do not match
+/// its store. Adds warnings to `findings`.
+pub(in crate::jobs) fn save_bundle(
     root: &Path,
-    order: &SaveJob<'_>,
+    job: &SaveJob<'_>,
     input: &Input,
     findings: &mut Vec<Finding>,
 ) -> Kept {
-    let path = node_files_path_of(&order.destination.output.path);
+    let path = node_files_path_of(&job.destination.output.path);
     let mut collect = || {
         let files = NodeFiles::collect(root)?;
-        let found = files.findings(Some(input), order.progress)?;
-        if let Some(misfit) = found.iter().find(|it| it.severity == Severity::Damage) {
-            return Err(refused(&path, &misfit.message));
+        let found = files.findings(Some(input), job.progress)?;
+        if let Some(mismatch) = found.iter().find(|it| it.severity == Severity::Damage) {
+            return Err(refusal(&path, &mismatch.message));
         }
         findings.extend(found);
         Ok(files)
     };
-    store(collect(), &path, order)
+    store_bundle(collect(), &path, job)
 }
 
-/// Whether the output of a job gets node files: those of this node, or those of the encrypted `input`.
+/// Whether the output of a job gets node files: those of this node, or those of the encrypted
+/// `input`.
 pub(in crate::jobs) fn are_written(input: &Input, options: &Options) -> bool {
     let input_has_them = || has_node_files(&input.located().path, &options.reading.unpacking);
     options.node_files.is_some()
-        || (changes_key(input, options) && input_has_them().unwrap_or(false))
+        || (is_reencrypting(input, options) && input_has_them().unwrap_or(false))
 }
 
-fn changes_key(input: &Input, options: &Options) -> bool {
+/// Whether both the input and the output are encrypted.
+fn is_reencrypting(input: &Input, options: &Options) -> bool {
     let is_decrypted = input.unpacked().is_some_and(|it| it.archive.kind() == Kind::Encrypted);
     is_decrypted && options.packing.recipients.is_some()
 }
 
-/// If `saved` is an encrypted copy of the encrypted backup at `path`, gives it the node files of that backup, for its own
-/// recipients. Otherwise they would be lost with the old key.
-pub(in crate::jobs) fn reencrypt(
-    path: &Path,
-    input: &Input,
-    order: &SaveJob<'_>,
-    saved: &mut Saved,
-) {
-    let reading = &order.options.reading;
-    if !changes_key(input, order.options) || saved.node_files.is_some() {
+/// If `saved` is an encrypted copy of the encrypted backup at `path`, gives it the node files of
+/// that backup, for its own recipients. Otherwise they would be lost with the old key.
+pub(in crate::jobs) fn reencrypt(path: &Path, input: &Input, job: &SaveJob<'_>, saved: &mut Saved) {
+    let reading = &job.options.reading;
+    if !is_reencrypting(input, job.options) || saved.node_files.is_some() {
         return;
     }
     let files = match has_node_files(path, &reading.unpacking) {
@@ -122,19 +117,19 @@ pub(in crate::jobs) fn reencrypt(
             return;
         }
         found => {
-            found.and_then(|_| NodeFiles::beside(path, None, &reading.unpacking, order.progress))
+            found.and_then(|_| NodeFiles::beside(path, None, &reading.unpacking, job.progress))
         }
     };
     let out = node_files_path_of(&saved.output.path);
-    saved.node_files = Some(store(files.map(|(files, _)| files), &out, order));
+    saved.node_files = Some(store_bundle(files.map(|(files, _)| files), &out, job));
 }
 
 /// Writes the tar at `path`, or describes why there is none.
-fn store(files: Result<NodeFiles, Error>, path: &Path, order: &SaveJob<'_>) -> Kept {
+fn store_bundle(files: Result<NodeFiles, Error>, path: &Path, job: &SaveJob<'_>) -> Kept {
     let stored = files.and_then(|files| {
         Ok(Kept {
             path: path.to_owned(),
-            sha256: (!order.options.dry_run).then(|| files.write(path, order)).transpose()?,
+            sha256: (!job.options.dry_run).then(|| files.write(path, job)).transpose()?,
             files: files.paths().map(|path| path.display().to_string()).collect(),
             problem: None,
             fault: None,
@@ -173,9 +168,9 @@ pub(in crate::jobs) fn check(
         checks.add_skipped_check(NODE_FILES_CHECK, "not read: this build cannot open tar files");
         return Ok(checks);
     }
-    let stored = fetch(path, unpacking, progress)?;
+    let stored = read_bundle(path, unpacking, progress)?;
     let digest = Digest::of(&stored);
-    let files = match open(path, stored, unpacking) {
+    let files = match open_bundle(path, stored, unpacking) {
         Ok(files) => files,
         Err(error) if input.is_none() && error.next() == Some(Hint::Identity) => return Err(error),
         Err(error) if matches!(error.archive(), Some(archive::Error::OutOfMemory(_))) => {
@@ -198,6 +193,7 @@ pub(in crate::jobs) fn check(
             return Ok(checks);
         }
     };
+
     let count = counted(files.paths().count() as u64, "file", "files");
     let compared = if input.is_some() { "compared" } else { "not compared" };
     let detail = format!("{count}, {compared} with the data; sha256 {digest}");
@@ -206,7 +202,8 @@ pub(in crate::jobs) fn check(
 }
 
 impl NodeFiles {
-    /// Reads the node files beside `backup`, and returns them with the SHA-256 of their tar. `required` is that digest in hex.
+    /// Reads the node files beside `backup`, and returns them with the SHA-256 of their tar.
+    /// `required` is that digest in hex.
     ///
     /// # Errors
     /// If the tar is missing, damaged, incomplete or unsafe, or has another digest.
@@ -218,28 +215,30 @@ impl NodeFiles {
     ) -> Result<(Self, Digest), Error> {
         let path = &node_files_path_of(backup);
         if !has_node_files(backup, unpacking)? {
-            return Err(refused(
+            return Err(refusal(
                 path,
                 "the certificate and configuration bundle is missing or not accessible: specify a backup file that was saved with a bundle, \
                  not a directory, and keep both files together",
             ));
         }
-        let stored = fetch(path, unpacking, progress)?;
+        let stored = read_bundle(path, unpacking, progress)?;
         let digest = Digest::of(&stored);
         if required.is_some_and(|it| !it.eq_ignore_ascii_case(&digest.to_string())) {
-            return Err(refused(
+            return Err(refusal(
                 path,
                 format!(
                     "the certificate and configuration bundle has SHA-256 checksum {digest}, not the required one. Either you specified the wrong checksum, or the bundle has been replaced"
                 ),
             ));
         }
-        Ok((open(path, stored, unpacking)?, digest))
+        Ok((open_bundle(path, stored, unpacking)?, digest))
     }
 
-    fn write(&self, path: &Path, order: &SaveJob<'_>) -> Result<Digest, Error> {
-        let Options { packing, reading, .. } = order.options;
-        let recipients = packing.recipients.as_ref().ok_or_else(|| refused(path, UNENCRYPTED))?;
+    /// Packs and encrypts the files, and writes them to the file or object `path`. Returns the
+    /// SHA-256 of the stored bytes.
+    fn write(&self, path: &Path, job: &SaveJob<'_>) -> Result<Digest, Error> {
+        let Options { packing, reading, .. } = job.options;
+        let recipients = packing.recipients.as_ref().ok_or_else(|| refusal(path, UNENCRYPTED))?;
         let mut stored = Vec::new();
         recipients
             .encrypt(&mut stored, |out| {
@@ -255,7 +254,7 @@ impl NodeFiles {
                     .map_err(archive_error_at(path))?;
             }
             None => write_small(
-                &file_target(&[], path, OutputKind::CertificateBundle, order.progress)?,
+                &file_target(&[], path, OutputKind::CertificateBundle, job.progress)?,
                 &stored,
                 0o600,
             )?,
@@ -263,6 +262,8 @@ impl NodeFiles {
         Ok(Digest::of(&stored))
     }
 
+    /// Reports a mismatch with the store of `input`, the lack of a usable etcd manifest, and
+    /// expired certificates.
     fn findings(
         &self,
         input: Option<&Input>,
@@ -288,15 +289,21 @@ impl NodeFiles {
     }
 }
 
-fn fetch(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
+/// Reads the encrypted bytes of the bundle at `path`, up to twice the size limit of node files.
+fn read_bundle(
+    path: &Path,
+    unpacking: &Unpacking,
+    progress: &dyn Progress,
+) -> Result<Vec<u8>, Error> {
     let file = unpacking.bytes(path, progress).map_err(archive_error_at(path))?;
-    file.read(0..2 * MOST_BYTES).map_err(archive_error_at(path))
+    file.read(0..2 * MAX_BYTES).map_err(archive_error_at(path))
 }
 
-fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles, Error> {
+/// Decrypts, unpacks and validates the bundle `stored`, which was read from `path`.
+fn open_bundle(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles, Error> {
     let stored: Arc<dyn ReadAt> = Arc::new(stored);
     let unusable = |why: String| {
-        refused(
+        refusal(
             path,
             format!(
                 "the certificate and configuration bundle cannot be used: {why}. Use the bundle from another backup"

@@ -1,4 +1,4 @@
-//! Gives node files to a machine: plans each path first, and deletes nothing.
+//! Writes node files to a machine. Each path is planned first, and nothing is deleted.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -9,7 +9,9 @@ use std::{
 
 use serde::Serialize;
 
-use super::files::{Content, Entry, HOMES, NodeFiles, below, is_home, normal, refused};
+use super::files::{
+    Content, Entry, KUBERNETES_DIRS, NodeFiles, is_kubernetes_path, normalize, refusal, under_root,
+};
 use crate::{
     base::os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     base::staging::{IoError, parent, sync_directory},
@@ -18,18 +20,22 @@ use crate::{
     jobs::reading::json,
 };
 
+/// How many paths an error message lists.
+const MAX_LISTED_PATHS: usize = 50;
+
 /// What happens at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Change {
-    /// It is right already.
+    /// The path already has the right content, owner and mode.
     Keep,
     /// Nothing is there yet.
     Create,
     /// Only its owner or its mode differs.
     Adjust,
-    /// What is there is set aside, as `.NAME.etcdsnap-old-TIME`. The kubelet ignores a hidden manifest.
+    /// What is there is set aside, as `.NAME.etcdsnap-old-TIME`. The kubelet ignores a hidden
+    /// manifest.
     Replace,
 }
 
@@ -53,21 +59,23 @@ pub struct Placement<'f> {
 }
 
 impl NodeFiles {
-    /// Plans to write the files to the machine whose file system lies at `root`. Besides `/etc/kubernetes` and `/var/lib/kubelet`,
-    /// only what lies at or below an `allowed` path may change.
+    /// Plans to write the files to the machine whose file system lies at `root`. Besides
+    /// `/etc/kubernetes` and `/var/lib/kubelet`, only what lies at or below an `allowed` path may
+    /// change.
     ///
     /// # Errors
     /// If another path would change, or a link or a file is in the place of a directory.
     pub fn plan<'f>(&'f self, root: &'f Path, allowed: &[PathBuf]) -> Result<Placement<'f>, Error> {
         let is_allowed = |path: &Path| {
-            is_home(path) || allowed.iter().any(|it| it.has_root() && path.starts_with(normal(it)))
+            is_kubernetes_path(path)
+                || allowed.iter().any(|it| it.has_root() && path.starts_with(normalize(it)))
         };
         let (mut steps, mut outside) = (Vec::new(), Vec::new());
         for (path, entry) in &self.0 {
             if entry.content == Content::Directory && !is_allowed(path) {
                 continue;
             }
-            let change = change(root, path, entry)?;
+            let change = needed_change(root, path, entry)?;
             if change != Change::Keep && !is_allowed(path) {
                 outside.push(format!("{path:?}"));
             }
@@ -76,8 +84,8 @@ impl NodeFiles {
         if !outside.is_empty() {
             let message = format!(
                 "the certificate and configuration bundle would write outside {}: {}",
-                HOMES.join(" and "),
-                comma_list_up_to(outside, 50)
+                KUBERNETES_DIRS.join(" and "),
+                comma_list_up_to(outside, MAX_LISTED_PATHS)
             );
             return Err(Error::new(Cause::Option(message.into())).hint(Hint::AllowPath));
         }
@@ -86,13 +94,13 @@ impl NodeFiles {
 }
 
 impl Placement<'_> {
-    /// Every path, each directory before its content.
+    /// Returns the step for every path, each directory before its content.
     pub fn steps(&self) -> &[Step] {
         &self.steps
     }
 
-    /// Writes and syncs the files, and returns what it has set aside. No key passes through a temporary file, so a crash may leave a
-    /// part of one; the next plan replaces that.
+    /// Writes and syncs the files, and returns what it has set aside. No key passes through a
+    /// temporary file, so a crash may leave a part of one; the next plan replaces that.
     ///
     /// # Errors
     /// If a file cannot be written.
@@ -101,70 +109,79 @@ impl Placement<'_> {
         let changed = self.steps.iter().filter(|step| step.change != Change::Keep);
         for (path, entry) in changed.filter_map(|step| self.files.0.get_key_value(&step.path)) {
             // The machine may have changed while the user read the plan.
-            let (change, path) = (change(self.root, path, entry)?, below(self.root, path));
+            let (change, path) =
+                (needed_change(self.root, path, entry)?, under_root(self.root, path));
             if change == Change::Replace {
                 set_aside.push(move_aside(&path).map_err(IoError::at("move away", &path))?);
             }
             if matches!(change, Change::Create | Change::Replace) {
                 create(&path, entry).map_err(IoError::at("write", &path))?;
             }
-            adjust(&path, entry).map_err(IoError::at("set the owner and mode of", &path))?;
-            let mut above = path.ancestors().skip(1).take_while(|it| it.starts_with(self.root));
-            above.try_for_each(sync_directory)?;
+            set_owner_and_mode(&path, entry)
+                .map_err(IoError::at("set the owner and mode of", &path))?;
+            let mut parents = path.ancestors().skip(1).take_while(|it| it.starts_with(self.root));
+            parents.try_for_each(sync_directory)?;
         }
         Ok(set_aside)
     }
 }
 
-fn change(root: &Path, path: &Path, entry: &Entry) -> Result<Change, Error> {
+/// Compares `entry` with what is at `path` on the machine at `root`. Fails if a link or a file is
+/// in the place of a directory on the way.
+fn needed_change(root: &Path, path: &Path, entry: &Entry) -> Result<Change, Error> {
     let is_directory = entry.content == Content::Directory;
-    for above in path.ancestors().skip(usize::from(!is_directory)).map(|it| below(root, it)) {
-        if above.symlink_metadata().is_ok_and(|it| !it.is_dir()) {
-            return Err(refused(
-                &above,
+    for ancestor in path.ancestors().skip(usize::from(!is_directory)).map(|it| under_root(root, it))
+    {
+        if ancestor.symlink_metadata().is_ok_and(|it| !it.is_dir()) {
+            return Err(refusal(
+                &ancestor,
                 "not a directory. Certificates and configuration are never written through a link, so replace this path with a \
                  directory or a bind mount",
             ));
         }
     }
-    let path = &below(root, path);
-    let found = match path.symlink_metadata() {
+
+    let path = &under_root(root, path);
+    let metadata = match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Change::Create),
-        found => found.map_err(IoError::at("read", path))?,
+        metadata => metadata.map_err(IoError::at("read", path))?,
     };
     let is_same = match &entry.content {
         Content::Directory => true,
         Content::Link(target) => fs::read_link(path).is_ok_and(|it| it == *target),
         Content::File(bytes) => {
-            found.is_file()
-                && found.len() == bytes.len() as u64
+            metadata.is_file()
+                && metadata.len() == bytes.len() as u64
                 && fs::read(path).map_err(IoError::at("read", path))? == *bytes
         }
     };
-    let has_rights =
-        (found.mode() & 0o7777, found.uid(), found.gid()) == (entry.mode, entry.uid, entry.gid);
+    let has_owner_and_mode = (metadata.mode() & 0o7777, metadata.uid(), metadata.gid())
+        == (entry.mode, entry.uid, entry.gid);
     Ok(match is_same {
-        true if has_rights || found.is_symlink() => Change::Keep,
+        true if has_owner_and_mode || metadata.is_symlink() => Change::Keep,
         true => Change::Adjust,
         false => Change::Replace,
     })
 }
 
+/// Renames `path` to an unused hidden name in the same directory, and returns the new path.
 fn move_aside(path: &Path) -> io::Result<PathBuf> {
     let stamp = Time::from(SystemTime::now()).whole().to_string().replace(['-', ':'], "");
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let ends =
+    let suffixes =
         std::iter::once(String::new()).chain((2..u16::MAX).map(|number| format!("-{number}")));
     let mut paths =
-        ends.map(|end| path.with_file_name(format!(".{name}.etcdsnap-old-{stamp}{end}")));
+        suffixes.map(|suffix| path.with_file_name(format!(".{name}.etcdsnap-old-{stamp}{suffix}")));
     let aside =
         paths.find(|it| it.symlink_metadata().is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
     fs::rename(path, &aside).map(|()| aside)
 }
 
-/// None of these calls follows a link at `path`.
+/// Creates `entry` at `path`, at first accessible only to its owner. None of these calls follows a
+/// link at `path`.
 fn create(path: &Path, entry: &Entry) -> io::Result<()> {
-    // The directories of the plan exist by now. The mode of one outside it may have been all that protected its files.
+    // The directories of the plan exist by now. Any other parent is created as private, because its
+    // mode may have been all that protected its files.
     DirBuilder::new().recursive(true).mode(0o700).create(parent(path))?;
     match &entry.content {
         Content::Directory => DirBuilder::new().mode(0o700).create(path),
@@ -177,7 +194,8 @@ fn create(path: &Path, entry: &Entry) -> io::Result<()> {
     }
 }
 
-fn adjust(path: &Path, entry: &Entry) -> io::Result<()> {
+/// Gives `path` the owner and the mode of `entry`, and syncs it. A link is left alone.
+fn set_owner_and_mode(path: &Path, entry: &Entry) -> io::Result<()> {
     if matches!(entry.content, Content::Link(_)) {
         return Ok(());
     }

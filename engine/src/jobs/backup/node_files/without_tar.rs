@@ -6,13 +6,13 @@ use super::NodeFiles;
 use crate::base::time::Time;
 
 pub(super) const IS_BUILT: bool = false;
-const LACKING: &str =
+const NOT_BUILT: &str =
     "certificate and configuration bundles require a build with the `archives` and `zstd` features";
 
 pub(super) fn pack(_: &NodeFiles, _: Time) -> io::Result<Vec<u8>> {
-    Err(io::Error::other(LACKING))
+    Err(io::Error::other(NOT_BUILT))
 }
 
 pub(super) fn unpack(_: &[u8]) -> io::Result<Result<NodeFiles, String>> {
-    Ok(Err(LACKING.to_owned()))
+    Ok(Err(NOT_BUILT.to_owned()))
 }

@@ -20,7 +20,7 @@ use crate::{
     },
     jobs::{
         Input, StateRead,
-        backup::{convert::compress_if_plain_snapshot_to_file, empty::empty_store_warning},
+        backup::{convert::compress_plain_snapshot, empty::empty_store_warning},
         writing::{Replacement, SnapshotDestination, findings, manifest_facts::SnapshotProvenance},
     },
     keyspace::snapshot::Verification,
@@ -29,14 +29,14 @@ use crate::{
 /// The checked output and options of a snapshot.
 pub(crate) struct SaveJob<'o> {
     pub destination: SnapshotDestination<'o>,
-    /// `None` for a plain snapshot.
+    /// The compression level, or `None` for a plain snapshot.
     pub zstd_level: Option<i32>,
-    /// Has the free space from before the job.
+    /// The filesystem of an output file, with the free space that it had before the job.
     pub output_filesystem: Option<Filesystem>,
     /// Whether the output is a directory, in which the snapshot must still get a name.
-    pub is_output_a_directory: bool,
+    pub is_output_dir: bool,
     /// Why the snapshot may be a bad backup. Its generated name says so.
-    pub reason_to_distrust_backup: Option<Suspect>,
+    pub suspect: Option<Suspect>,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
 }
@@ -46,6 +46,7 @@ pub(crate) struct SaveJob<'o> {
 pub(crate) type ReadProvenance<'f> = &'f dyn Fn() -> Result<SnapshotProvenance, Error>;
 
 impl<'o> SaveJob<'o> {
+    /// Checks `out`, which is a file, a stream or an object, and the options. No input is read yet.
     pub fn new(
         input_paths: &[&Path],
         out: &Path,
@@ -63,6 +64,8 @@ impl<'o> SaveJob<'o> {
         Self::for_destination(destination, zstd_level, options, progress)
     }
 
+    /// Creates the job for a `destination` that is already checked. If the snapshot is encrypted,
+    /// temporary files stay in memory from here on.
     pub(super) fn for_destination(
         mut destination: SnapshotDestination<'o>,
         zstd_level: Option<i32>,
@@ -75,7 +78,7 @@ impl<'o> SaveJob<'o> {
         }
 
         #[cfg(feature = "kube")]
-        node_files::require_encrypted_file_if_requested(&destination.output, options)?;
+        node_files::check_destination(&destination.output, options)?;
 
         if options.read_back {
             destination.read_back = ReadBack::All;
@@ -85,8 +88,8 @@ impl<'o> SaveJob<'o> {
             output_filesystem: destination.filesystem(),
             destination,
             zstd_level,
-            is_output_a_directory: false,
-            reason_to_distrust_backup: None,
+            is_output_dir: false,
+            suspect: None,
             options,
             progress,
         })
@@ -114,15 +117,16 @@ impl<'o> SaveJob<'o> {
         }
 
         // The real name depends on the input, but a bad output should fail before that is read.
-        let path_for_output_checks = out.join(example_backup_name(options).to_string());
-        let mut job = Self::new(input_paths, &path_for_output_checks, options, progress)?;
+        let example_path = out.join(example_backup_name(options).to_string());
+        let mut job = Self::new(input_paths, &example_path, options, progress)?;
 
-        job.is_output_a_directory = true;
+        job.is_output_dir = true;
         job.destination.output.path = out.to_owned();
         Ok(job)
     }
 
-    /// Describes the snapshot of `input` for [`Self::replace`]. `member` has sent it.
+    /// Describes the snapshot of `input` for [`Self::replace`]. `member` is its sender, if that is
+    /// known.
     pub fn replacement<'r>(
         &'r self,
         input: &'r Input,
@@ -149,6 +153,8 @@ impl<'o> SaveJob<'o> {
         Ok(saved)
     }
 
+    /// Verifies `input` and writes its snapshot, in the way that suits the destination. A dry run
+    /// only measures the snapshot.
     pub fn verify_and_write(
         &self,
         input: &Input,
@@ -171,7 +177,7 @@ impl<'o> SaveJob<'o> {
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
         } else if let Some(zstd_level) = self.zstd_level {
-            match compress_if_plain_snapshot_to_file(self, input, read_provenance)? {
+            match compress_plain_snapshot(self, input, read_provenance)? {
                 Some(compressed) => compressed,
                 None => writer.write_compressed(zstd_level, read_provenance)?,
             }
@@ -184,7 +190,8 @@ impl<'o> SaveJob<'o> {
         self.finish(input, &written, verification)
     }
 
-    /// A forgotten recipient must not put the content of an encrypted backup into a bucket.
+    /// Refuses to upload an encrypted input without encryption. A forgotten recipient must not put
+    /// its content into a bucket.
     pub fn refuse_upload_of_decrypted(&self, input: &Input) -> Result<(), Error> {
         let out = &self.destination.output.path;
         let is_decrypted = input.unpacked().is_some_and(|it| it.archive.kind() == Kind::Encrypted);
@@ -215,7 +222,7 @@ impl<'o> SaveJob<'o> {
             input.check()?;
         }
 
-        let input_description = StateRead::of_copied(input, &self.options.reading);
+        let state = StateRead::of_copied(input, &self.options.reading);
         let packing = &self.options.packing;
         let mut saved = Saved {
             output: self.destination.output.clone(),
@@ -224,49 +231,55 @@ impl<'o> SaveJob<'o> {
             digest: written.db_digest,
             file_digest: written.file_digest,
             revision,
-            suspect: self.reason_to_distrust_backup,
+            suspect: self.suspect,
             keys: verification.live_keys.unwrap_or_default(),
-            wal_applied: input_description.report.is_some(),
-            entries_replayed: input_description.entries_applied().unwrap_or_default(),
+            wal_applied: state.report.is_some(),
+            entries_replayed: state.entries_applied().unwrap_or_default(),
             committed: input.committed(),
             v2: input.read_v2_summary(),
             planned: required_space,
             findings: findings(input, verification),
-            state: input_description,
+            state,
             #[cfg(feature = "kube")]
             node_files: None,
         };
         saved.findings.extend(empty_store_warning(revision));
 
         #[cfg(feature = "kube")]
-        self.save_node_files_or_warn(input, &mut saved);
+        self.save_node_files(input, &mut saved);
 
         Ok(saved)
     }
 
-    /// Adds the node files that lie beside the encrypted input at `path`, if the output is encrypted too.
+    /// Adds the node files that lie beside the encrypted input at `path`, if the output is
+    /// encrypted too.
     #[cfg(feature = "kube")]
-    pub fn with_node_files_of_input(&self, path: &Path, input: &Input, mut saved: Saved) -> Saved {
+    pub fn copy_node_files(&self, path: &Path, input: &Input, mut saved: Saved) -> Saved {
         node_files::reencrypt(path, input, self, &mut saved);
         saved
     }
 
     /// A build without Kubernetes support does not look for these files.
     #[cfg(not(feature = "kube"))]
-    pub fn with_node_files_of_input(&self, _: &Path, _: &Input, saved: Saved) -> Saved {
+    pub fn copy_node_files(&self, _: &Path, _: &Input, saved: Saved) -> Saved {
         saved
     }
 
+    /// Saves the node files if the options ask for them. Otherwise adds a note if the snapshot has
+    /// encrypted objects, whose keys it lacks.
     #[cfg(feature = "kube")]
-    fn save_node_files_or_warn(&self, input: &Input, saved: &mut Saved) {
+    fn save_node_files(&self, input: &Input, saved: &mut Saved) {
         if let Some(node_root) = &self.options.node_files {
-            saved.node_files = Some(node_files::keep(node_root, self, input, &mut saved.findings));
+            saved.node_files =
+                Some(node_files::save_bundle(node_root, self, input, &mut saved.findings));
         } else {
             saved.findings.extend(node_files::missing_encryption_keys_note(input, self.progress));
         }
     }
 }
 
+/// Returns a name of the form that the snapshot will get, for the checks that run before the input
+/// is read.
 fn example_backup_name(options: &Options) -> GeneratedName {
     GeneratedName {
         time: options.packing.creation_time_or_now(),
@@ -278,7 +291,7 @@ fn example_backup_name(options: &Options) -> GeneratedName {
     }
 }
 
-/// Creating the directory could hide a mount that is missing.
+/// Fails unless `dir` is a directory. It is not created, because that could hide a missing mount.
 fn require_existing_directory(dir: &Path) -> Result<(), Error> {
     match dir.metadata() {
         Ok(metadata) if metadata.is_dir() => Ok(()),

@@ -17,12 +17,15 @@ use crate::{
     keyspace::snapshot::{self, Digest, Form, Verification},
 };
 
+/// The lengths and digests of a snapshot that was written, or that a dry run has measured.
 pub(crate) struct WrittenSnapshot {
     /// Length of the output in bytes.
     pub bytes: u64,
-    /// The same before compression.
+    /// Length of the snapshot before compression.
     pub snapshot_bytes: u64,
+    /// SHA-256 of the database, which is the snapshot's trailer.
     pub db_digest: Option<Digest>,
+    /// SHA-256 of the output as it is stored.
     pub file_digest: Option<Digest>,
 }
 
@@ -38,6 +41,7 @@ struct CompactedCopy {
     digest: Option<Digest>,
 }
 
+/// Writes the snapshot of one input. It has one method for each kind of output.
 pub(super) struct SnapshotWriter<'s> {
     pub input: &'s Input,
     pub db: Db<'s>,
@@ -46,19 +50,15 @@ pub(super) struct SnapshotWriter<'s> {
     pub progress: &'s dyn Progress,
 }
 
-fn scratch_file_in_temp_dir() -> Option<File> {
-    let no_output_path = None;
-    scratch(no_output_path)
-}
-
 impl SnapshotWriter<'_> {
-    fn verify_input(&self, verification_spill_file: Option<&File>) -> Result<Verification, Error> {
-        verified(self.input, &self.input.image(), verification_spill_file, self.progress)
+    fn verify_input(&self, scratch_file: Option<&File>) -> Result<Verification, Error> {
+        verified(self.input, &self.input.image(), scratch_file, self.progress)
     }
 
+    /// Verifies the input and computes the length of its plain snapshot, for a dry run. It uses no
+    /// scratch file.
     pub fn verify_and_measure(&self) -> Result<(WrittenSnapshot, Verification), Error> {
-        let no_scratch_file = None;
-        let verification = self.verify_input(no_scratch_file)?;
+        let verification = self.verify_input(None)?;
 
         let snapshot_bytes = if self.options.compact {
             let compacted = Rewrite::new(self.db).measure(self.progress)?;
@@ -79,7 +79,7 @@ impl SnapshotWriter<'_> {
     /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
     pub fn write_uncompressed_stream(&self) -> Result<(WrittenSnapshot, Verification), Error> {
         let Self { input, db, destination, options, progress } = *self;
-        let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
+        let verification = self.verify_input(scratch(None).as_ref())?;
 
         let (written, _) = destination.write(input, snapshot::length(&db), progress, |stream| {
             if options.compact {
@@ -104,34 +104,32 @@ impl SnapshotWriter<'_> {
         read_provenance: ReadProvenance<'_>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
         let Self { destination, options, progress, .. } = *self;
-        let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
+        let verification = self.verify_input(scratch(None).as_ref())?;
         let provenance = read_provenance()?;
 
         let compacted =
             if options.compact { Some(self.compact_to_temporary_file()?) } else { None };
         let input = compacted.as_ref().map_or(self.input, |copy| &copy.input);
-        let hashes_of_input_file =
-            if options.compact { None } else { verification.file_hasher.as_ref() };
-        let was_input_file_hashed = hashes_of_input_file.is_some();
-        let reusable_trailer_digest = match &compacted {
+        let input_hasher = if options.compact { None } else { verification.file_hasher.as_ref() };
+        let known_trailer = match &compacted {
             Some(copy) => copy.digest,
-            None if was_input_file_hashed => self.input_trailer_if_output_is_identical(),
+            None if input_hasher.is_some() => self.reusable_trailer(),
             None => None,
         };
 
         let db = input.db()?;
         let (meta_pages, data_pages) = snapshot::meta_and_data_pages(&db)?;
-        let can_compress_file_as_is = reusable_trailer_digest.is_some();
-        let contents_and_known_hashes = if can_compress_file_as_is {
+        let can_compress_file_as_is = known_trailer.is_some();
+        let contents = if can_compress_file_as_is {
             // The file's SHA-256, if it is known, is among these hashes.
-            (Contents::File { bytes: input.bytes(), sha256: None }, hashes_of_input_file.into())
+            (Contents::File { bytes: input.bytes(), sha256: None }, input_hasher.into())
         } else {
             (Contents::Database { metas: &meta_pages, pages: data_pages }, KnownSha256::Nothing)
         };
         let compressed = options.packing.write(
             zstd_level,
             (input, provenance),
-            contents_and_known_hashes,
+            contents,
             destination,
             progress,
         )?;
@@ -139,17 +137,20 @@ impl SnapshotWriter<'_> {
         let written = WrittenSnapshot {
             bytes: compressed.bytes,
             snapshot_bytes: snapshot::length(&db),
-            db_digest: compressed.trailer.or(reusable_trailer_digest),
+            db_digest: compressed.trailer.or(known_trailer),
             file_digest: compressed.file_digest,
         };
         Ok((written, verification))
     }
 
-    fn input_trailer_if_output_is_identical(&self) -> Option<Digest> {
+    /// Returns the digest at the end of the input, if the new snapshot would be identical to the
+    /// input.
+    fn reusable_trailer(&self) -> Option<Digest> {
         snapshot::carried_digest(&self.input.image(), &self.db)
     }
 
-    /// The index of a compressed snapshot needs the offsets of the records after the compaction.
+    /// Writes the compacted snapshot to a temporary file, and opens that. The index of a compressed
+    /// snapshot needs the offsets of the records after the compaction.
     fn compact_to_temporary_file(&self) -> Result<CompactedCopy, Error> {
         let path = &self.input.located().path;
         let reading = &self.options.reading;
@@ -166,34 +167,27 @@ impl SnapshotWriter<'_> {
     /// Verifies the input while writing, because the file gets its name only after both have
     /// succeeded.
     pub fn write_uncompressed_file(&self) -> Result<(WrittenSnapshot, Verification), Error> {
-        let verification_spill_file = scratch(self.destination.output.file.as_deref());
+        let scratch_file = scratch(self.destination.output.file.as_deref());
 
         if self.options.compact {
-            self.compact_to_output_file(verification_spill_file.as_ref())
+            self.compact_to_output_file(scratch_file.as_ref())
         } else {
-            self.copy_to_output_file(verification_spill_file.as_ref())
+            self.copy_to_output_file(scratch_file.as_ref())
         }
     }
 
     fn compact_to_output_file(
         &self,
-        verification_spill_file: Option<&File>,
+        scratch_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let SnapshotDestination { output, read_back: read_back_extent, .. } = self.destination;
+        let SnapshotDestination { output, read_back, .. } = self.destination;
         let rewrite = Rewrite::new(self.db);
 
         let write = |progress: &dyn Progress| {
-            snapshot::rewrite_to_file(
-                &rewrite,
-                Form::Snapshot,
-                &output.path,
-                *read_back_extent,
-                progress,
-            )
+            snapshot::rewrite_to_file(&rewrite, Form::Snapshot, &output.path, *read_back, progress)
         };
-        let (staged_file, verification) = write_while_verifying(self.progress, write, || {
-            self.verify_input(verification_spill_file)
-        })?;
+        let (staged_file, verification) =
+            write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
         let (compacted, file_digest) = self.input.publish(staged_file?, self.progress)?;
 
         Ok((
@@ -202,38 +196,30 @@ impl SnapshotWriter<'_> {
         ))
     }
 
+    /// Copies the pages to the output file as they are. If the output equals the input, its trailer
+    /// is reused instead of being computed.
     fn copy_to_output_file(
         &self,
-        verification_spill_file: Option<&File>,
+        scratch_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let SnapshotDestination { output, read_back: read_back_extent, .. } = self.destination;
+        let SnapshotDestination { output, read_back, .. } = self.destination;
         let db = &self.db;
 
         let bytes_after_snapshot = self.input.image().behind();
         let has_trailing_garbage = bytes_after_snapshot > 0;
-        let reusable_trailer_digest =
-            if has_trailing_garbage { None } else { self.input_trailer_if_output_is_identical() };
+        let known_trailer = if has_trailing_garbage { None } else { self.reusable_trailer() };
 
         let write = |progress: &dyn Progress| {
-            snapshot::copy_to_file(
-                db,
-                reusable_trailer_digest,
-                &output.path,
-                *read_back_extent,
-                progress,
-            )
+            snapshot::copy_to_file(db, known_trailer, &output.path, *read_back, progress)
         };
-        let (staged_file, verification) = write_while_verifying(self.progress, write, || {
-            self.verify_input(verification_spill_file)
-        })?;
+        let (staged_file, verification) =
+            write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
         let (copy, file_digest) = self.input.publish(staged_file?, self.progress)?;
 
         // A copy that reuses the trailer is not hashed, because it equals the input.
-        let input_file_digest = verification.file_digest;
-        let whole_file_digest = file_digest.or(input_file_digest);
-        let trailer_digest = Some(copy.digest);
+        let file_digest = file_digest.or(verification.file_digest);
         Ok((
-            WrittenSnapshot::uncompressed(copy.bytes, trailer_digest, whole_file_digest),
+            WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest),
             verification,
         ))
     }

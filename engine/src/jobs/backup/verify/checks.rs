@@ -33,14 +33,17 @@ use crate::{
     jobs::backup::node_files,
 };
 
+/// Runs the checks of one opened input.
 pub(super) struct InputVerifier<'v> {
     pub path: &'v Path,
     pub input: &'v Input,
     pub reading: &'v member::Options,
-    pub reports_skipped_wal_comparison: bool,
+    /// Whether the comparison with the WAL is listed as skipped if it did not run.
+    pub lists_skipped_comparison: bool,
     pub progress: &'v dyn Progress,
 }
 
+/// Whether the other files in a data dir could all be read.
 pub(super) enum UnusedFilesCheck {
     Completed,
     PreventedBy(IoError),
@@ -53,7 +56,8 @@ struct DataVerification {
 }
 
 impl InputVerifier<'_> {
-    /// The db is not checked again if the caller passes its verification.
+    /// Checks the db, the WAL, the compressed file around the db, and the node files, as far as the
+    /// input has them. The db is not checked again if the caller passes its verification.
     pub fn check_data_and_node_files(
         &self,
         db_verification: Option<Verification>,
@@ -62,8 +66,8 @@ impl InputVerifier<'_> {
 
         let DataVerification { mut verification, is_db_usable } =
             self.check_data(db_verification)?;
-        if self.reports_skipped_wal_comparison {
-            add_skipped_check_unless_compared_with_wal(&mut verification);
+        if self.lists_skipped_comparison {
+            note_skipped_wal_comparison(&mut verification);
         }
 
         let is_backup = !input.is_from_member_dir();
@@ -81,14 +85,14 @@ impl InputVerifier<'_> {
         Ok(verification)
     }
 
+    /// Checks the db and the WAL and, for a compressed or encrypted input, the file itself.
     fn check_data(&self, db_verification: Option<Verification>) -> Result<DataVerification, Error> {
         // A plain file from standard input or an object store is only copied, and has no kind.
-        let compressed_or_encrypted_file =
-            self.input.unpacked().filter(|unpacked| unpacked.kind.is_some());
-        let Some(unpacked) = compressed_or_encrypted_file else {
+        let packed_file = self.input.unpacked().filter(|unpacked| unpacked.kind.is_some());
+        let Some(unpacked) = packed_file else {
             let is_wal_applied = self.input.wal_replay().is_some();
-            let expected_read_passes = if is_wal_applied { Passes::Several } else { Passes::One };
-            return self.check_db_and_wal(db_verification, expected_read_passes);
+            let passes = if is_wal_applied { Passes::Several } else { Passes::One };
+            return self.check_db_and_wal(db_verification, passes);
         };
 
         // Every finding about a database with lost pages would only be a consequence.
@@ -106,20 +110,21 @@ impl InputVerifier<'_> {
     fn check_db_and_wal(
         &self,
         db_verification: Option<Verification>,
-        expected_read_passes: Passes,
+        passes: Passes,
     ) -> Result<DataVerification, Error> {
         let db_verification = match db_verification {
             Some(verification) => verification,
-            None => self.check_db(expected_read_passes)?,
+            None => self.check_db(passes)?,
         };
         let is_db_usable = db_verification.is_usable();
 
-        let db_and_wal_verification =
-            check_files(self.input, db_verification, self.reading, self.progress)?;
-        Ok(DataVerification { verification: db_and_wal_verification, is_db_usable })
+        let verification = check_files(self.input, db_verification, self.reading, self.progress)?;
+        Ok(DataVerification { verification, is_db_usable })
     }
 
-    fn check_db(&self, expected_read_passes: Passes) -> Result<Verification, Error> {
+    /// Checks the pages, the records and the history of the db. `passes` says how often its file is
+    /// expected to be read.
+    fn check_db(&self, passes: Passes) -> Result<Verification, Error> {
         let Self { input, progress, .. } = *self;
 
         if let Some(reason) = unopenable_db_beside_wal(input) {
@@ -130,7 +135,7 @@ impl InputVerifier<'_> {
         let scratch_file = scratch_for(input);
         let storage = ScanStorage { scratch: scratch_file.as_ref(), ..ScanStorage::default() };
         snapshot::verify_with_read_passes(
-            expected_read_passes,
+            passes,
             &input.image(),
             Limits::default(),
             storage,
@@ -139,6 +144,8 @@ impl InputVerifier<'_> {
         .map_err(|error| input.add_context_to_bolt_error(error))
     }
 
+    /// Adds the check of the compressed or encrypted file. If the file unpacked cleanly and its db
+    /// is usable, its manifest is compared with the db.
     fn check_compressed_file(
         &self,
         unpack_result: &Checked,
@@ -146,7 +153,7 @@ impl InputVerifier<'_> {
     ) -> Result<(), Error> {
         let mut findings = unpack_result.findings.clone();
         if findings.is_empty() && verification.is_usable() {
-            findings = manifest_facts::compare_embedded_manifest_with_db(
+            findings = manifest_facts::check_manifest(
                 self.input,
                 verification.file_hasher.as_ref(),
                 self.progress,
@@ -154,9 +161,8 @@ impl InputVerifier<'_> {
         }
 
         // Saved SHA-256 states only let a reader hash in parallel, so wrong ones lose no data.
-        let concerns_only_parallel_hashing_hints =
-            |finding: &Finding| finding.code == Code::DigestStates;
-        let is_file_intact = findings.iter().all(concerns_only_parallel_hashing_hints);
+        let is_harmless = |finding: &Finding| finding.code == Code::DigestStates;
+        let is_file_intact = findings.iter().all(is_harmless);
         let detail = if unpack_result.has_loss {
             "part of the snapshot is lost"
         } else if is_file_intact {
@@ -165,9 +171,8 @@ impl InputVerifier<'_> {
             "the file is damaged, but the snapshot in it is complete"
         };
 
-        let notes_on_selected_tar_or_zip_entry =
-            remarks_with_codes(self.input, &[Code::ArchiveEntry]);
-        findings.extend(notes_on_selected_tar_or_zip_entry);
+        let entry_notes = remarks_with_codes(self.input, &[Code::ArchiveEntry]);
+        findings.extend(entry_notes);
         verification.add("archive", detail.to_owned(), findings);
         Ok(())
     }
@@ -183,7 +188,7 @@ impl InputVerifier<'_> {
             return Ok(UnusedFilesCheck::Completed);
         }
 
-        if let Some(read_error) = self.first_read_error_in_data_dir()? {
+        if let Some(read_error) = self.first_read_error()? {
             verification.add_findings_outside_checks(warnings);
             return Ok(UnusedFilesCheck::PreventedBy(read_error));
         }
@@ -193,7 +198,9 @@ impl InputVerifier<'_> {
         Ok(UnusedFilesCheck::Completed)
     }
 
-    fn first_read_error_in_data_dir(&self) -> Result<Option<IoError>, Error> {
+    /// Returns the error of the first extra file in the data dir that may hold data and cannot be
+    /// read.
+    fn first_read_error(&self) -> Result<Option<IoError>, Error> {
         let files =
             self.input.list_extra_files_in_data_dir(self.progress).map_err(member::Error::from)?;
 
@@ -207,7 +214,8 @@ impl InputVerifier<'_> {
     }
 }
 
-fn add_skipped_check_unless_compared_with_wal(verification: &mut Verification) {
+/// Lists the comparison of the db with its WAL as skipped, unless it has run.
+fn note_skipped_wal_comparison(verification: &mut Verification) {
     let was_compared = verification.checks.iter().any(|check| check.name == AGAINST_WAL);
     if !was_compared {
         let detail = "the db was not compared with a WAL because no usable WAL was found";
@@ -226,11 +234,11 @@ pub(in crate::jobs::backup) fn check_node_files(
     verification: &mut Verification,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
-    // Only an encrypted backup gets node files, so no other is worth a request.
-    let does_format_support_bundle = file_kind == Some(Kind::Encrypted);
+    // Only an encrypted backup gets node files, so no other is worth a request to an object store.
+    let may_have_bundle = file_kind == Some(Kind::Encrypted);
     let is_lookup_cheap = !is_url(backup_path);
 
-    if (does_format_support_bundle || is_lookup_cheap)
+    if (may_have_bundle || is_lookup_cheap)
         && node_files::has_node_files(backup_path, &reading.unpacking)?
     {
         let bundle_path = shelf::node_files_path_of(backup_path);
@@ -260,6 +268,7 @@ pub(in crate::jobs::backup) fn check_node_files(
     Ok(())
 }
 
+/// Adds checks for the problems that were noticed while `input` was opened.
 pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verification) {
     check_changes_in_transit(input, verification);
     check_delta_snapshots(input, verification);
@@ -267,6 +276,7 @@ pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verifi
     check_marks(input, verification);
 }
 
+/// Reports that the data was salvaged, which is damage, or that it was redacted.
 fn check_marks(input: &Input, verification: &mut Verification) {
     if let Some(record) = input.salvage_record() {
         let finding = record.finding(Severity::Damage, "this data");
@@ -277,7 +287,8 @@ fn check_marks(input: &Input, verification: &mut Verification) {
     }
 }
 
-/// A file that other programs refuse is damaged, even if nothing is lost.
+/// Reports changes to the file in transit as damage. Other programs refuse such a file, even if
+/// nothing is lost.
 fn check_changes_in_transit(input: &Input, verification: &mut Verification) {
     let damage: Vec<Finding> = remarks_with_codes(input, &[Code::Transit])
         .into_iter()
@@ -289,6 +300,7 @@ fn check_changes_in_transit(input: &Input, verification: &mut Verification) {
     }
 }
 
+/// Reports whether the delta snapshots after a full snapshot were applied, lost or left out.
 fn check_delta_snapshots(input: &Input, verification: &mut Verification) {
     let findings =
         remarks_with_codes(input, &[Code::DeltasApplied, Code::DeltaLost, Code::DeltasLeftOut]);
@@ -304,6 +316,7 @@ fn check_delta_snapshots(input: &Input, verification: &mut Verification) {
     }
 }
 
+/// Reports the parts of the input that were not read, such as the rest of a truncated archive.
 fn check_unread_parts(input: &Input, verification: &mut Verification) {
     let codes = [Code::ArchiveCut, Code::PartLeftOut, Code::TagsUnread, Code::MomentNotReached];
     let findings = remarks_with_codes(input, &codes);

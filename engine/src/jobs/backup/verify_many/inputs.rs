@@ -21,10 +21,11 @@ pub(super) struct InputToVerify {
     pub path: PathBuf,
     /// Identifies the backup job that made the input.
     pub series: PathBuf,
-    /// The error says why the path cannot be listed.
+    /// The delta snapshots that continue the input. An error says why the path cannot be listed.
     pub delta_chain: Result<Option<Arc<DeltaChain>>, Error>,
 }
 
+/// Finds the inputs for one of the paths that the caller gave.
 pub(super) struct InputFinder<'f> {
     pub path: &'f Path,
     pub is_only_path: bool,
@@ -33,16 +34,18 @@ pub(super) struct InputFinder<'f> {
 }
 
 impl InputFinder<'_> {
-    pub fn find_inputs(&self, sidecar_files: &mut Vec<Companion>) -> Vec<InputToVerify> {
+    /// Returns the backups below the path if it is a directory of backups, and otherwise the path
+    /// itself. Other files there go to `companions`.
+    pub fn find_inputs(&self, companions: &mut Vec<Companion>) -> Vec<InputToVerify> {
         match self.list_backup_dir() {
-            Ok(Some(backup_dir)) => self.inputs_in_backup_dir(backup_dir, sidecar_files),
+            Ok(Some(backup_dir)) => self.inputs_in_backup_dir(backup_dir, companions),
             Ok(None) => Vec::from_iter(self.path_as_single_input(None)),
             Err(error) => Vec::from_iter(self.path_as_single_input(Some(error))),
         }
     }
 
-    /// Returns `None` if the path is no directory of backups. Its verification then says what it
-    /// is.
+    /// Lists the backups of this shard below the path. Returns `None` if the path is not a
+    /// directory of backups. Its verification then says what it is.
     fn list_backup_dir(&self) -> Result<Option<Shelf>, Error> {
         let reading = &self.options.each.reading;
         if !self.may_be_backup_dir()? || member::is_continuous(self.path, &reading.unpacking) {
@@ -59,13 +62,15 @@ impl InputFinder<'_> {
             Err(error) => return Err(error),
         };
 
-        let has_files_of_other_shards = listing.has_more;
+        let has_other_shards = listing.has_unwanted;
         let has_archives =
             self.options.includes_continuous_archives() && !listing.archives.is_empty();
         let has_backups = listing.items.iter().any(|item| item.role != Role::DataDir);
-        Ok((has_files_of_other_shards || has_archives || has_backups).then_some(listing))
+        Ok((has_other_shards || has_archives || has_backups).then_some(listing))
     }
 
+    /// Whether the path may hold backups: it is a URL that names no object, or a directory that has
+    /// no db and is not part of a data dir.
     fn may_be_backup_dir(&self) -> Result<bool, Error> {
         if is_url(self.path) {
             let object = self.options.each.reading.unpacking.file_metadata(self.path);
@@ -83,10 +88,12 @@ impl InputFinder<'_> {
         }
     }
 
+    /// Returns the backups in `backup_dir`, and its continuous archives if they are verified too.
+    /// Files that belong to none of them go to `companions`.
     fn inputs_in_backup_dir(
         &self,
         backup_dir: Shelf,
-        sidecar_files: &mut Vec<Companion>,
+        companions: &mut Vec<Companion>,
     ) -> Vec<InputToVerify> {
         let includes_archives = self.options.includes_continuous_archives();
 
@@ -94,7 +101,7 @@ impl InputFinder<'_> {
             let is_verified_with_archive =
                 WalArchiverRun::format_of(&file.path).is_some() && includes_archives;
             if !is_verified_with_archive && !file.is_paired {
-                sidecar_files.push(file);
+                companions.push(file);
             }
         }
 
@@ -112,6 +119,8 @@ impl InputFinder<'_> {
         inputs
     }
 
+    /// Returns the path itself as an input, or `None` if it belongs to another shard. A path that
+    /// is missing or cannot be listed belongs to every shard.
     fn path_as_single_input(&self, listing_error: Option<Error>) -> Option<InputToVerify> {
         let Self { path, options, .. } = *self;
         let unpacking = &options.each.reading.unpacking;
@@ -140,8 +149,9 @@ impl InputFinder<'_> {
         self.options.shard.is_none_or(|shard| shard.contains(series))
     }
 
-    /// Shards may mount one backup directory at different places. Among several, its path tells the
-    /// series apart.
+    /// Returns the prefix that is left out when a series is assigned to a shard, because shards may
+    /// mount one backup directory at different places. If there are several paths, the prefix is
+    /// empty, since the path then tells the series apart.
     fn series_root(&self) -> &Path {
         if self.is_only_path { self.path } else { Path::new("") }
     }
@@ -155,7 +165,8 @@ impl InputFinder<'_> {
     }
 }
 
-/// Directories such as `cluster-1` and `cluster-2` are not two backups of one series.
+/// Returns the pattern that `name` shares with the other backups of its series. A directory keeps
+/// its own name, because `cluster-1` and `cluster-2` are not two backups of one series.
 fn series_of(path_on_disk: &Path, name: &Path) -> PathBuf {
     if path_on_disk.is_dir() {
         backup_job_pattern(&name.join("member")).with_file_name("")

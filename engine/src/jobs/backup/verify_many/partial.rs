@@ -25,7 +25,7 @@ use crate::{
 
 /// Which chunks of one backup a run checks.
 struct ChunkBudget {
-    /// `None` for a random one.
+    /// The chunk to start at, or `None` for a random one.
     first_chunk: Option<usize>,
     share_of_chunks: f64,
     started: Instant,
@@ -48,6 +48,8 @@ impl ChunkCursor {
     const AFTER_FULL_VERIFICATION: Self = Self { next_chunk: 0, has_passed_end: true };
 }
 
+/// Verifies a part of the backup at `path` if the options limit the work and its format allows
+/// that, and otherwise all of it. Records the result in `checkpoint`.
 pub(super) fn verify_fully_or_partly(
     path: &Path,
     options: &Options,
@@ -79,6 +81,8 @@ pub(super) fn verify_fully_or_partly(
     result
 }
 
+/// Records `result` and the position for the next run. An error that says nothing about the
+/// backup's content changes nothing.
 fn update_checkpoint(
     checkpoint: &mut Note,
     result: &Result<Answered<Verified>, Error>,
@@ -99,7 +103,8 @@ fn update_checkpoint(
     }
 }
 
-/// Returns `None` unless the input is a compressed snapshot with intact metadata.
+/// Checks the chunks that `budget` allows, and the node files. Returns `None` unless the input is a
+/// compressed snapshot with intact metadata.
 fn verify_partly(
     path: &Path,
     options: &Options,
@@ -111,8 +116,7 @@ fn verify_partly(
 
     let answered =
         ask_without_decompressing(path, reading, progress, |container, metadata, file_kind| {
-            let Some(mut verification) =
-                check_chunks_within_budget(container, budget, cursor, progress)?
+            let Some(mut verification) = check_some_chunks(container, budget, cursor, progress)?
             else {
                 return Ok(None);
             };
@@ -128,7 +132,9 @@ fn verify_partly(
     Ok(Some(Answered { answer: Verified::new(path, verification), committed, state }))
 }
 
-fn check_chunks_within_budget(
+/// Checks consecutive chunks, wrapping around at the end, until `budget` is used up. Checks at
+/// least one, and returns `None` if there are none.
+fn check_some_chunks(
     container: &Container,
     budget: &ChunkBudget,
     cursor: &mut ChunkCursor,

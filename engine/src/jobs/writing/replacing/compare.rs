@@ -35,7 +35,7 @@ pub struct KeptBackup {
     pub revision: Option<i64>,
     /// Why it was kept.
     pub reason: KeepReason,
-    /// The same as a sentence for users.
+    /// The reason as a sentence for users.
     #[serde(skip)]
     pub explanation: String,
 }
@@ -49,7 +49,7 @@ pub enum KeepReason {
     RevisionDropped,
     /// The caller asked for a lower revision. This needs no warning.
     EarlierRevision,
-    /// Its revision cannot be read.
+    /// The revision of the old backup cannot be read.
     UnknownRevision,
     /// The new backup contains a CORRUPT alarm that is or may be about its own member.
     Corrupt,
@@ -59,19 +59,21 @@ pub enum KeepReason {
     PartialSalvage,
     /// Elements were removed from a page of the new backup.
     Repaired,
-    /// It has a certificate and configuration bundle, and the new backup has none.
+    /// The old backup has a certificate and configuration bundle, and the new backup has none.
     CertificateBundle,
 }
 
 /// What it means if a new backup has a lower revision than the old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LowerRevision {
+    /// Nothing explains the lower revision.
     Unexpected,
     /// The caller chose the revision.
     Chosen,
     /// Members lag behind each other, which explains a small drop within a short time.
     MayBeLag,
-    /// The member may be behind or wrong, so another one should be asked. The text says why, and which one.
+    /// The member may be behind or wrong, so another one should be asked. The text says why, and
+    /// which one.
     Refused(String),
 }
 
@@ -84,14 +86,15 @@ pub(crate) struct Replacement<'r> {
     pub bumped_revision: Option<i64>,
     /// Whether the job writes a certificate and configuration bundle beside it.
     pub has_bundle: bool,
-    /// Who can decrypt it, or `None` if it is not encrypted. Their passphrase may open the old file.
+    /// Who can decrypt it, or `None` if it is not encrypted. Their passphrase may open the old
+    /// file.
     pub recipients: Option<&'r Recipients>,
     input: Option<&'r Input>,
     reading: &'r member::Options,
 }
 
 impl<'r> Replacement<'r> {
-    /// `reading` has the keys that may open the old file.
+    /// Describes a new backup by its `standing`. `reading` has the keys that may open the old file.
     pub fn new(standing: Option<Standing>, reading: &'r member::Options) -> Self {
         let is_chosen = reading.moment.is_some() || reading.to.is_some();
         Self {
@@ -109,14 +112,15 @@ impl<'r> Replacement<'r> {
         }
     }
 
-    /// A backup of `input`, which was opened with `reading`. `member` has sent it, if it has no ids of its own.
+    /// Describes a new backup of `input`, which was opened with `reading`. `member` is the sender
+    /// of an input that has no ids of its own.
     pub fn of(input: &'r Input, member: Option<MemberId>, reading: &'r member::Options) -> Self {
         let member = member.or_else(|| Some(input.raft_identity(reading)?.member));
         Self { input: Some(input), ..Self::new(Standing::of(input, member).ok(), reading) }
     }
 
-    /// Calls `write`, which writes this backup to `output`. If the old backup must be kept, it gets a second name first,
-    /// so no crash can leave either name without a backup.
+    /// Calls `write`, which writes this backup to `output`. If the old backup must be kept, it gets
+    /// a second name first, so no crash can leave either name without a backup.
     pub fn write<T>(
         mut self,
         output: &Output,
@@ -146,13 +150,16 @@ impl<'r> Replacement<'r> {
         Ok((written, kept))
     }
 
+    /// Adds [`Flaw::Repaired`] if the input has it. This checks all pages, unless a verification
+    /// has done so.
     fn look_for_repair(&mut self, progress: &dyn Progress) {
         if let Some((standing, input)) = self.standing.as_mut().zip(self.input) {
             standing.add_if(input.is_repaired(progress), Flaw::Repaired);
         }
     }
 
-    /// Returns how the existing `file` is kept, or `None` if it is simply replaced.
+    /// Returns how the existing `file` is kept, or `None` if it is simply replaced. Fails if it
+    /// must not be replaced at all.
     fn decide(
         &mut self,
         file: &Path,
@@ -200,7 +207,8 @@ impl<'r> Replacement<'r> {
         }))
     }
 
-    /// Returns `None` if the file is damaged, or its key is missing.
+    /// Reads the standing of the existing file, without asking for a passphrase. Returns `None` if
+    /// the file is damaged, or its key is missing.
     fn read_old(
         &self,
         file: (&Path, &[u8]),
@@ -214,14 +222,15 @@ impl<'r> Replacement<'r> {
         let old = Standing::read(file, with_all_flaws, &reading, &CancellationOnly(progress));
         progress.go_on()?;
         match old {
-            Err(error) if SystemFault::of(&error).is_some_and(may_pass) => {
+            Err(error) if SystemFault::of(&error).is_some_and(is_transient) => {
                 Err(error.with_message_prefix("the existing backup was not replaced"))
             }
             old => Ok(old.ok()),
         }
     }
 
-    /// Returns why `old` must be kept, or as an error, why it must keep its name too.
+    /// Returns why `new` is worse than `old`, which must then be kept under another name. An `Err`
+    /// says why `old` must not be replaced at all.
     fn why_worse(
         &self,
         new: &Standing,
@@ -231,7 +240,7 @@ impl<'r> Replacement<'r> {
             return Ok(None);
         }
         if let Some((reason, why)) =
-            new.flaws.iter().filter(|flaw| !old.has(**flaw)).find_map(|flaw| describe(*flaw))
+            new.flaws.iter().filter(|flaw| !old.has(**flaw)).find_map(|flaw| keep_reason_for(*flaw))
         {
             return Ok(Some((reason, why.to_owned())));
         }
@@ -259,12 +268,15 @@ impl<'r> Replacement<'r> {
     }
 }
 
-/// Whether the next run may be able to read the file. Without room to unpack it, no later run could save a backup.
-fn may_pass(fault: SystemFault) -> bool {
+/// Whether the next run may be able to read the old file in spite of `fault`. A lack of room to
+/// unpack it does not count, because failing on that would stop every later backup.
+fn is_transient(fault: SystemFault) -> bool {
     !matches!(fault, SystemFault::NoSpace | SystemFault::PlaintextTooLarge)
 }
 
-fn describe(flaw: Flaw) -> Option<(KeepReason, &'static str)> {
+/// Returns the reason and the explanation for keeping an old backup that lacks this `flaw`. A
+/// redacted copy has none, because it is refused earlier.
+fn keep_reason_for(flaw: Flaw) -> Option<(KeepReason, &'static str)> {
     Some(match flaw {
         Flaw::Redacted => return None,
         Flaw::Corrupt => {
@@ -284,6 +296,8 @@ fn describe(flaw: Flaw) -> Option<(KeepReason, &'static str)> {
     })
 }
 
+/// Whether the lower revision of `new` may only come from a member that lags. This uses the same
+/// rule as pruning, but an empty store is never lag.
 fn is_explained_by_lag(old: &Standing, new: &Standing) -> bool {
     let candidate = |backup: &Standing| RetentionCandidate {
         // A wrong clock must not hide the drop.

@@ -31,6 +31,8 @@ impl<'o> OldBackup<'o> {
         self.bundle.is_file()
     }
 
+    /// Returns a path for keeping this backup, which has this `revision`. Neither the path nor the
+    /// one for its bundle exists yet.
     pub fn unused_kept_path(&self, revision: Option<i64>) -> PathBuf {
         let mut attempt = 1;
         loop {
@@ -42,7 +44,9 @@ impl<'o> OldBackup<'o> {
         }
     }
 
-    /// Names both files after `kept`, and then calls `replace`.
+    /// Links or copies the backup and its bundle to the names for `kept`, and then calls `replace`.
+    /// If that fails without replacing the backup, the new names are removed again. Otherwise an
+    /// old bundle that `replace` left in place is removed.
     pub fn keep_as<T>(
         &self,
         kept: &Path,
@@ -56,11 +60,12 @@ impl<'o> OldBackup<'o> {
         let replaced = replace();
         if replaced.is_err() && FileStamp::of(self.file) == file_before {
             // Nothing was replaced. A second name that stays does no harm.
-            let _stay = [kept, &node_files_path_of(kept)].map(fs::remove_file);
+            let _ignored = [kept, &node_files_path_of(kept)].map(fs::remove_file);
             return replaced;
         }
 
-        // Only the names tie a bundle to its backup, so the old one would count as part of the new backup.
+        // Only the names tie a bundle to its backup, so the old one would count as part of the new
+        // backup.
         if bundle_before.is_some() && FileStamp::of(self.bundle) == bundle_before {
             fs::remove_file(self.bundle).map_err(IoError::at("remove", self.bundle))?;
             sync_directory(parent(self.bundle))?;
@@ -69,7 +74,7 @@ impl<'o> OldBackup<'o> {
     }
 }
 
-/// Changes when a file is replaced.
+/// Identifies one version of a file, to detect that it was replaced.
 #[derive(PartialEq, Eq)]
 struct FileStamp {
     inode: u64,
@@ -83,6 +88,8 @@ impl FileStamp {
     }
 }
 
+/// Gives `file` the second name `kept`, does the same for `bundle` if it exists, and syncs the
+/// directory.
 fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error> {
     link_or_copy(file, kept)?;
     if let Ok(bundle) = bundle.canonicalize() {
@@ -91,18 +98,19 @@ fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error
     Ok(sync_directory(parent(kept))?)
 }
 
-/// Never replaces `target`. Some file systems have no hard links.
+/// Creates `target` as a hard link to `source`, or else as a copy, because some filesystems have no
+/// hard links. Never replaces `target`.
 fn link_or_copy(source: &Path, target: &Path) -> Result<(), Error> {
     if fs::hard_link(source, target).is_ok() {
         return Ok(());
     }
 
     let stage = Stage::file(target)?;
-    copy_with_time(source, stage.handle()).map_err(IoError::at("copy", source))?;
+    copy_with_mtime(source, stage.handle()).map_err(IoError::at("copy", source))?;
     Ok(stage.commit_new()?)
 }
 
-fn copy_with_time(source: &Path, mut copy: &File) -> io::Result<()> {
+fn copy_with_mtime(source: &Path, mut copy: &File) -> io::Result<()> {
     let mut original = File::open(source)?;
     io::copy(&mut original, &mut copy)?;
     copy.set_modified(original.metadata()?.modified()?)

@@ -58,8 +58,9 @@ impl OutputKind {
         }
     }
 
-    /// How an earlier output begins, if the job continues that file instead of only replacing it.
-    fn required_beginning(self) -> &'static [u8] {
+    /// Returns the bytes with which an existing text file must begin. Only the kinds whose jobs
+    /// continue an earlier output require any.
+    fn required_prefix(self) -> &'static [u8] {
         match self {
             Self::State => b"{",
             Self::Metrics => b"# HELP",
@@ -84,11 +85,13 @@ pub(super) enum Content {
 /// A regular file that is not empty.
 pub(super) struct ExistingFile {
     pub content: Content,
+    /// The first bytes of the file, which show its format.
     pub head: Vec<u8>,
 }
 
 impl ExistingFile {
-    /// Returns `None` if there is nothing to lose at `path`.
+    /// Reads the start of the file at `path` and classifies it. Returns `None` if there is nothing
+    /// to lose, because the file is missing, empty or special.
     pub fn read(path: &Path) -> Result<Option<Self>, Error> {
         let unreadable = |error: Error| {
             error.with_message_prefix(
@@ -105,11 +108,12 @@ impl ExistingFile {
     }
 }
 
-/// Returns no bytes for anything but a regular file. Another run may remove the file at any time.
+/// Returns the first bytes of a regular file, and no bytes for anything else. A missing file is no
+/// error, because another run may remove it at any time.
 fn read_head(path: &Path) -> io::Result<Vec<u8>> {
     let read = || {
-        let (found, mut head) = (path.metadata()?, Vec::new());
-        if found.is_file() && found.len() > 0 {
+        let (metadata, mut head) = (path.metadata()?, Vec::new());
+        if metadata.is_file() && metadata.len() > 0 {
             File::open(path)?.take(FORMAT_DETECTION_BYTES).read_to_end(&mut head)?;
         }
         io::Result::Ok(head)
@@ -120,6 +124,8 @@ fn read_head(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
+/// Classifies the file at `path`, which begins with `head`. A file that cannot be identified
+/// because of an error in its data counts as a backup.
 fn content_of(path: &Path, head: &[u8]) -> Result<Content, Error> {
     if edited::has_private_key(head) {
         return Ok(Content::PrivateKey);
@@ -139,14 +145,14 @@ fn content_of(path: &Path, head: &[u8]) -> Result<Content, Error> {
 /// Checks that an output of this `kind` may take the place of the file at `path`, if there is one.
 ///
 /// # Errors
-/// If the file is a private key, belongs to a member, is a backup that was kept, is of another kind that must not be
-/// lost, or cannot be read.
+/// If the file is a private key, belongs to a member, is a backup that was kept, is of another kind
+/// that must not be lost, or cannot be read.
 pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
     let refuse = |why: &str| Err(Error::refusal(format!("{why}: choose another name")).at(path));
     if !path.is_file() {
         return Ok(());
     }
-    if is_of_member(path) {
+    if belongs_to_member(path) {
         return refuse("this file belongs to a member, so etcdsnap will not overwrite it");
     }
     if path.canonicalize().is_ok_and(|file| path_before_backup_was_renamed_aside(&file).is_some()) {
@@ -156,7 +162,7 @@ pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
 
     let is_database =
         matches!(kind, OutputKind::Backup | OutputKind::RedactedCopy | OutputKind::Synthetic);
-    let (is_replaceable, what) = match content {
+    let (is_replaceable, description) = match content {
         Content::PrivateKey => {
             return refuse("the file contains a private key, which no output may replace");
         }
@@ -172,27 +178,28 @@ pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
         }
         Content::Binary => (is_database, "binary data"),
         Content::Text => {
-            let beginning = kind.required_beginning();
-            (head.starts_with(beginning) || beginning.starts_with(&head), "other text")
+            let prefix = kind.required_prefix();
+            (head.starts_with(prefix) || prefix.starts_with(&head), "other text")
         }
     };
     if is_replaceable {
         return Ok(());
     }
     refuse(&format!(
-        "the file contains unrelated data ({what}), which {} must not replace",
+        "the file contains unrelated data ({description}), which {} must not replace",
         kind.as_str()
     ))
 }
 
 /// Whether an existing file is in the `snap` or `wal` directory of a member.
-fn is_of_member(file: &Path) -> bool {
-    let is_own = |dir: &Path| dir.ends_with("snap") || dir.ends_with("wal");
-    file.canonicalize().is_ok_and(|file| file.parent().is_some_and(is_own))
+fn belongs_to_member(file: &Path) -> bool {
+    let is_snap_or_wal = |dir: &Path| dir.ends_with("snap") || dir.ends_with("wal");
+    file.canonicalize().is_ok_and(|file| file.parent().is_some_and(is_snap_or_wal))
         && data_dir_of(file).is_some()
 }
 
-/// Whether `path` is a snapshot that no server wrote: it has neither a consistent index nor members.
+/// Whether `path` is a snapshot that no server wrote: it has neither a consistent index nor
+/// members.
 fn is_synthetic(path: &Path) -> bool {
     let read = || {
         let input = Input::open(path, &member::Options::default(), &Silent).ok()?;

@@ -1,4 +1,7 @@
 //! The facts by which two backups are compared. `docs/marks.md` describes how files store them.
+//!
+//! Here, a *mark* is a flaw that is recorded in the name or the extended attributes of a file. A
+//! *label* is a [`Standing`] in the header of an encrypted file, which can be read without the key.
 
 use std::{path::Path, time::SystemTime};
 
@@ -24,18 +27,21 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Flaw {
+    /// It is a redacted copy.
     Redacted,
     /// Its member had a CORRUPT alarm.
     Corrupt,
     /// It contains a CORRUPT alarm that may be about its own member.
     CorruptAlarm,
+    /// A quorum of members contradicted its member.
     Diverged,
+    /// It was salvaged, and lacks data.
     PartialSalvage,
     /// Elements were removed from a page.
     Repaired,
 }
 
-/// What is known about the data of a backup.
+/// The facts that decide whether one backup may replace another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
     pub revision: i64,
@@ -45,7 +51,8 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// Describes a backup of `db` that is taken now. `member` had the data, if that is known.
+    /// Describes a backup of `db` that is taken now. `member` is the one whose data it is, if that
+    /// is known.
     pub fn of_db(db: Db<'_>, member: Option<MemberId>) -> Result<Self, Error> {
         let store = Store::new(db);
         let mut standing = Self {
@@ -65,8 +72,8 @@ impl Standing {
         Ok(standing)
     }
 
-    /// Like [`Standing::of_db`], and includes the marks of the input's file. It reads only a few pages, so it cannot
-    /// find [`Flaw::Repaired`].
+    /// Like [`Standing::of_db`], and includes the marks and the label of the input's file. It reads
+    /// only a few pages, so it cannot find [`Flaw::Repaired`].
     pub fn of(input: &Input, member: Option<MemberId>) -> Result<Self, Error> {
         let member = input.manifest().and_then(|it| it.facts.member_id).or(member);
         let mut standing = Self::of_db(input.db()?, member)?;
@@ -81,19 +88,20 @@ impl Standing {
         Ok(standing)
     }
 
-    /// Describes the existing backup at `path`, which begins with `head`. Some flaws are only found `with_all_flaws`,
-    /// which may read the whole file.
+    /// Describes the existing backup at `path`, which begins with `head`. Its label is used if it
+    /// has one. Otherwise its manifest is enough, unless `with_all_flaws` is set, in which case the
+    /// whole file may be read.
     pub fn read(
         (path, head): (&Path, &[u8]),
         with_all_flaws: bool,
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let stated = match Self::from_label(head) {
+        let from_metadata = match Self::from_label(head) {
             None if !with_all_flaws => Self::from_manifest(path, reading, progress)?,
             labelled => labelled,
         };
-        if let Some(mut standing) = stated {
+        if let Some(mut standing) = from_metadata {
             standing.add_marks_of(path);
             return Ok(standing);
         }
@@ -106,19 +114,21 @@ impl Standing {
         Ok(Self { created: created.unwrap_or(standing.created), ..standing })
     }
 
+    /// Describes a compressed snapshot by its manifest, which shows no flaws. Returns `None` for
+    /// any other file.
     fn from_manifest(
         path: &Path,
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let stated = ask_without_decompressing(path, reading, progress, |_, facts, _| {
+        let answered = ask_without_decompressing(path, reading, progress, |_, facts, _| {
             let (revision, created, member) = (facts.revision, facts.created, facts.member_id);
             Ok(Some(Self { revision, created, member, flaws: Vec::new() }))
         })?;
-        Ok(stated.map(|it| it.answer))
+        Ok(answered.map(|it| it.answer))
     }
 
-    /// The text for the header of an encrypted file, which can be read without the key.
+    /// Returns the label for the header of an encrypted file, which can be read without the key.
     pub fn to_label(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
@@ -127,7 +137,8 @@ impl Standing {
         serde_json::from_slice(public_label(head)?).ok()
     }
 
-    /// Records the flaws on the new file at `path`. Its content does not show all of them.
+    /// Records the flaws as marks on the new file at `path`, because its content does not show all
+    /// of them.
     pub(super) fn mark(&self, path: &Path) {
         if !self.flaws.is_empty() {
             shelf::set_marks(path, &self.flaws);
@@ -161,24 +172,27 @@ impl Standing {
     }
 }
 
-/// The label follows the first recipient, whose longest stanza has less than half of this.
+/// How many bytes of a file are searched for the label. It follows the age stanza of the first
+/// recipient, which takes less than half of this.
 const LABEL_BYTES: u64 = 8 << 10;
 
 fn members_with_corrupt_alarm(store: &Store<'_>) -> Vec<MemberId> {
-    // The verification reports a damaged db.
+    // An error is ignored, because the verification reports a damaged db.
     let listed = alarms(store).into_iter().flat_map(|it| it.records);
-    let corrupt = listed.filter(|one| one.alarm == AlarmType::Corrupt as i32);
-    corrupt.map(|one| MemberId(one.member_id)).collect()
+    let corrupt = listed.filter(|record| record.alarm == AlarmType::Corrupt as i32);
+    corrupt.map(|record| MemberId(record.member_id)).collect()
 }
 
-/// etcd names member 0 if it cannot tell which one is wrong. An unknown `member` is one of those that the db lists.
+/// Whether one of the alarms on the members `alarmed` concerns `member`. etcd names member 0 if it
+/// cannot tell which one is wrong. An unknown `member` is concerned if all members that the db
+/// lists are.
 fn is_alarm_about(member: Option<MemberId>, alarmed: &[MemberId], store: &Store<'_>) -> bool {
     if alarmed.is_empty() {
         return false;
     }
     let are_all_alarmed = || {
         members::members(store)
-            .is_ok_and(|all| all.records.iter().all(|it| alarmed.contains(&it.id)))
+            .is_ok_and(|listed| listed.records.iter().all(|it| alarmed.contains(&it.id)))
     };
     alarmed.contains(&MemberId(0))
         || member.map_or_else(are_all_alarmed, |id| alarmed.contains(&id))
