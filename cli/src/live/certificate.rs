@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::SystemTime};
 use etcdsnap_engine::{kube::certs::Certificate, time::Time};
 use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
-/// Says that a certificate is not valid now, or returns `None` if it is.
+/// Returns why a certificate is not valid now, or `None` if it is.
 pub fn outdated(certificate: &Certificate) -> Option<String> {
     let Certificate { not_before, not_after, .. } = certificate;
     let now = Time::from(SystemTime::now()).whole();
@@ -18,7 +18,8 @@ pub fn outdated(certificate: &Certificate) -> Option<String> {
     })
 }
 
-/// Says that etcd or kubeadm cannot read a file, or that its certificate is not valid now. A bundle of CAs may keep expired ones.
+/// Returns the problem if etcd or kubeadm cannot read a file, or if its first certificate is not
+/// valid now. A bundle of CAs may contain expired ones, as long as one is valid.
 pub fn outdated_file(path: &Path) -> Option<String> {
     if let Err(error) = crate::tls::certificates(path) {
         return Some(format!("{error:#}"));
@@ -26,8 +27,8 @@ pub fn outdated_file(path: &Path) -> Option<String> {
 
     // Go takes the bytes as they are: it skips a block behind a byte order mark, and all of UTF-16.
     let bytes = fs::read(path).ok()?;
-    let all = Vec::from_iter(CertificateDer::pem_slice_iter(&bytes).flatten());
-    let Some(first) = all.first() else {
+    let certificates = Vec::from_iter(CertificateDer::pem_slice_iter(&bytes).flatten());
+    let Some(first) = certificates.first() else {
         return Some(format!(
             "{} begins with a byte order mark, so etcd and kubeadm cannot read it",
             path.display()
@@ -35,8 +36,8 @@ pub fn outdated_file(path: &Path) -> Option<String> {
     };
 
     let first = Certificate::from_der(first)?;
-    let why =
-        outdated(&first).filter(|_| !(first.is_ca && all.iter().any(|one| is_current(one))))?;
+    let why = outdated(&first)
+        .filter(|_| !(first.is_ca && certificates.iter().any(|der| is_current(der))))?;
     Some(format!("the certificate {} {why}", path.display()))
 }
 
@@ -50,8 +51,8 @@ pub fn contains(der: &[u8], part: &[u8]) -> bool {
     !part.is_empty() && der.windows(part.len()).any(|window| window == part)
 }
 
-/// The subject, issuer, SANs and dates of a certificate.
-pub fn described(der: &[u8]) -> String {
+/// Formats the subject, issuer, SANs and dates of a certificate.
+pub fn describe(der: &[u8]) -> String {
     let Some(Certificate { subject, issuer, names, not_before, not_after, .. }) =
         Certificate::from_der(der)
     else {

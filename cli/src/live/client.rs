@@ -36,23 +36,27 @@ use super::{
 };
 
 pub const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-/// How many bytes a member may send ahead. This limits our memory.
-const WINDOW: u32 = 8 << 20;
+/// The flow-control window of HTTP/2. It limits how much unread data this process holds.
+const WINDOW_BYTES: u32 = 8 << 20;
+const MAX_FRAME_BYTES: u32 = 1 << 20;
 /// The pause between two attempts to connect.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How often a server may close the connection without an answer.
-const GREETINGS: u32 = 3;
+const MAX_HANDSHAKES: u32 = 3;
 /// How long a server that has refused a client may take to show that it is a peer port.
-const PROBE: Duration = Duration::from_secs(2);
-/// How long a member that answers pings may take for a short answer. Servers give up after 7 seconds by default.
-pub const ANSWER: Duration = Duration::from_secs(15);
-/// The same for the next part of a snapshot. A defragmentation can delay the first one.
-pub const PART: Duration = Duration::from_secs(120);
+const PEER_PORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member that answers pings may take for a short answer. Servers give up after 7
+/// seconds by default.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a member may take for the next part of a snapshot, or for another slow answer such as a
+/// hash. A defragmentation can delay the first part.
+pub const SLOW_ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Why talking to a member failed. After any other error, neither of these remedies helps.
+/// An error that other certificates or another attempt may resolve. Neither helps against errors of
+/// other types.
 #[derive(Debug)]
 pub enum Failure {
-    /// Other certificates may help. It has the address of the member and the reason.
+    /// Other certificates may help. The fields are the address of the member and the reason.
     Certificates(String, String),
     /// Another attempt may help.
     Broken(String),
@@ -67,7 +71,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// What a member means by an error.
+/// Why a member refuses a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
     /// It wants a user, or one with more rights.
@@ -80,9 +84,10 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// Servers up to 3.5 send some of these with the code Unknown, so only the text tells.
+    /// Classifies an error message. Servers up to 3.5 send some of these errors with the code
+    /// `Unknown`, so only the text identifies them.
     pub(super) fn of(message: &str) -> Option<Self> {
-        let all = [
+        let endings = [
             ("user name is empty", Self::NeedsUser),
             ("user not found", Self::NeedsUser),
             ("user name not found", Self::NeedsUser),
@@ -91,13 +96,13 @@ impl Denial {
             ("corrupt cluster", Self::Corrupt),
             ("has been compacted", Self::Compacted),
         ];
-        all.into_iter().find(|(end, _)| message.ends_with(end)).map(|(_, denial)| denial)
+        endings.into_iter().find(|(ending, _)| message.ends_with(ending)).map(|(_, denial)| denial)
     }
 }
 
 /// The bytes in a `SnapshotResponse`. Unlike a `Vec`, they stay in the buffer of the connection.
 #[derive(Message)]
-struct Part {
+struct SnapshotPart {
     #[prost(bytes = "bytes", tag = "3")]
     blob: prost::bytes::Bytes,
 }
@@ -111,47 +116,61 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects and waits for a first answer, for at most the dial timeout.
+    /// Connects and waits for a first answer, for at most the dial timeout. Failed attempts are
+    /// repeated, unless a certificate is the reason.
     pub async fn connect(endpoint: &Endpoint, settings: &Settings) -> Result<Self> {
         let trust = endpoint.has_tls.then(|| Trust::new(settings)).transpose()?;
-        let name = settings.server_name.as_deref().unwrap_or(endpoint.host());
+        let server_name = settings.server_name.as_deref().unwrap_or(endpoint.host());
         let deadline = Instant::now() + settings.dial_timeout;
-        let silent = || {
+        let timed_out = || {
             anyhow!(
                 "no answer within {:?} (use --dial-timeout to wait longer)",
                 settings.dial_timeout
             )
         };
-        let (tls, mut greetings) = (trust.as_ref().zip(Some(name)), 0);
+        let (tls, mut handshakes) = (trust.as_ref().zip(Some(server_name)), 0);
+
         // The member may be starting, or a proxy may have dropped the connection.
         loop {
-            let error = match timeout_at(deadline, endpoint.dial()).await.map_err(|_| silent())? {
-                Ok(stream) => {
-                    greetings += 1;
-                    let greeted = Self::greet(endpoint, stream, tls, settings);
-                    match timeout_at(deadline, greeted).await.map_err(|_| silent())? {
-                        Ok(client) => return Ok(client),
-                        Err(error) => refused(endpoint, trust.as_deref(), settings, name, &error),
+            let error =
+                match timeout_at(deadline, endpoint.dial()).await.map_err(|_| timed_out())? {
+                    Ok(stream) => {
+                        handshakes += 1;
+                        let established = Self::establish(endpoint, stream, tls, settings);
+                        match timeout_at(deadline, established).await.map_err(|_| timed_out())? {
+                            Ok(client) => return Ok(client),
+                            Err(error) => handshake_error(
+                                endpoint,
+                                trust.as_deref(),
+                                settings,
+                                server_name,
+                                &error,
+                            ),
+                        }
                     }
-                }
-                Err(error) => anyhow!(error).context("cannot connect"),
-            };
-            // A problem with a certificate stays.
+                    Err(error) => anyhow!(error).context("cannot connect"),
+                };
+
+            // Another attempt cannot fix a problem with a certificate.
             let is_explained = trust.is_some() && error.is::<Failure>();
-            if is_explained || greetings == GREETINGS || Instant::now() + 2 * PAUSE >= deadline {
+            if is_explained
+                || handshakes == MAX_HANDSHAKES
+                || Instant::now() + 2 * RETRY_DELAY >= deadline
+            {
                 if error.is::<Failure>()
                     && let Ok(Some(reason)) =
-                        timeout(PROBE, peer_port::explain(endpoint, tls)).await
+                        timeout(PEER_PORT_TIMEOUT, peer_port::explain(endpoint, tls)).await
                 {
                     bail!(reason);
                 }
                 return Err(error);
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn greet(
+    /// Performs the TLS and HTTP/2 handshakes on `stream`, and sends a status request as a test.
+    async fn establish(
         endpoint: &Endpoint,
         stream: Box<dyn Stream>,
         tls: Option<(&Arc<Trust>, &str)>,
@@ -162,26 +181,29 @@ impl Client {
             .timer(TokioTimer::new())
             .keep_alive_interval(settings.keepalive.0)
             .keep_alive_timeout(settings.keepalive.1)
-            .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(WINDOW)
-            .max_frame_size(1 << 20)
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_frame_size(MAX_FRAME_BYTES)
             .handshake(TokioIo::new(stream))
             .await?;
         tokio::spawn(connection);
+
         let scheme = if endpoint.has_tls { "https" } else { "http" };
         let host = if endpoint.is_unix { "localhost" } else { &endpoint.address };
         let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?);
         let token = settings.token.as_deref().map(str::parse).transpose()?;
         let mut client = Self { endpoint: endpoint.clone(), grpc, token };
-        // With TLS 1.3, only an answer shows that the server accepted our certificate. A refusal is an answer too.
+
+        // With TLS 1.3, only an answer shows that the server accepted our certificate. A refusal is
+        // an answer too.
         match client.ask::<_, StatusResponse>(STATUS, Nothing {}).await {
-            Err(status) if status.source().is_some() => Err(failure(&status)),
+            Err(status) if status.source().is_some() => Err(snapshot_error(&status)),
             _ => Ok(client),
         }
     }
 
     /// Lifts gRPC's limit of 4 MiB, which the values of a batch of keys can exceed.
-    pub fn with_long_answers(self) -> Self {
+    pub fn without_size_limit(self) -> Self {
         Self { grpc: self.grpc.max_decoding_message_size(i32::MAX as usize), ..self }
     }
 
@@ -192,15 +214,15 @@ impl Client {
         match self.ask("/etcdserverpb.Auth/Authenticate", user.clone()).await {
             Ok(AuthenticateResponse { token, .. }) => self.token = Some(token.parse()?),
             Err(status) if status.message().ends_with("authentication is not enabled") => {}
-            Err(status) => return Err(failure(&status)),
+            Err(status) => return Err(snapshot_error(&status)),
         }
         Ok(())
     }
 
-    /// Asks the member about itself.
+    /// Requests the member's status, and describes the member as the sender of a snapshot.
     pub async fn sender(&mut self) -> Result<Sender> {
         let status: StatusResponse =
-            self.ask(STATUS, Nothing {}).await.map_err(|status| failure(&status))?;
+            self.ask(STATUS, Nothing {}).await.map_err(|status| snapshot_error(&status))?;
         let header = status.header.unwrap_or_default();
         Ok(Sender {
             endpoint: self.endpoint.given.clone(),
@@ -231,19 +253,21 @@ impl Client {
         Some(listed.members)
     }
 
-    /// Connects to another `member` of the cluster. Returns `None` if that fails. Unless it `waits`, it gives up on an address
-    /// that refuses the connection, so that a stopped member delays no backup.
+    /// Connects to another `member` of the cluster. Returns `None` if that fails. Without
+    /// `should_retry`, it gives up on an address that refuses the connection, so that a stopped
+    /// member delays no backup.
     pub async fn connect_to_peer(
         &self,
         member: &Member,
-        waits: bool,
+        should_retry: bool,
         settings: &Settings,
     ) -> Option<Self> {
         let urls = member.client_urls.iter();
         let endpoints = urls.filter_map(|url| Endpoint::parse(url, settings.prefers_tls).ok());
-        // The user did not name this address, so it gets no password, and the token only with the same protection.
+        // The user did not name this address, so it gets no password, and the token only with the
+        // same protection.
         for endpoint in endpoints.filter(|endpoint| endpoint.has_tls == self.endpoint.has_tls) {
-            let connected = if waits {
+            let connected = if should_retry {
                 Self::connect(&endpoint, settings).await
             } else {
                 Self::connect_once(&endpoint, settings).await
@@ -257,22 +281,37 @@ impl Client {
         None
     }
 
+    /// Makes a single attempt to connect, without a time limit.
     async fn connect_once(endpoint: &Endpoint, settings: &Settings) -> Result<Self> {
         let trust = endpoint.has_tls.then(|| Trust::new(settings)).transpose()?;
-        let name = settings.server_name.as_deref().unwrap_or(endpoint.host());
-        Self::greet(endpoint, endpoint.dial().await?, trust.as_ref().zip(Some(name)), settings)
-            .await
+        let server_name = settings.server_name.as_deref().unwrap_or(endpoint.host());
+        Self::establish(
+            endpoint,
+            endpoint.dial().await?,
+            trust.as_ref().zip(Some(server_name)),
+            settings,
+        )
+        .await
     }
 
-    /// Passes each part of a snapshot to `take`.
-    pub async fn snapshot(&mut self, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
-        let parts = within(PART, self.call("/etcdserverpb.Maintenance/Snapshot", Nothing {})).await;
-        let mut parts: Streaming<Part> = parts.map_err(|status| failure(&status))?;
+    /// Passes each part of a snapshot to `on_part`.
+    pub async fn snapshot(&mut self, mut on_part: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        let parts = with_time_limit(
+            SLOW_ANSWER_TIMEOUT,
+            self.call("/etcdserverpb.Maintenance/Snapshot", Nothing {}),
+        )
+        .await;
+        let mut parts: Streaming<SnapshotPart> = parts.map_err(|status| snapshot_error(&status))?;
+
         // A refusal takes the place of the first part. Any later error is worth another attempt.
-        let mut next = within(PART, parts.message()).await.map_err(|status| failure(&status))?;
+        let mut next = with_time_limit(SLOW_ANSWER_TIMEOUT, parts.message())
+            .await
+            .map_err(|status| snapshot_error(&status))?;
         while let Some(part) = next {
-            take(&part.blob)?;
-            next = within(PART, parts.message()).await.map_err(|status| broken(&status))?;
+            on_part(&part.blob)?;
+            next = with_time_limit(SLOW_ANSWER_TIMEOUT, parts.message())
+                .await
+                .map_err(|status| transient_error(&status))?;
         }
         Ok(())
     }
@@ -282,13 +321,13 @@ impl Client {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        self.ask_within(ANSWER, path, request).await
+        self.ask_within(ANSWER_TIMEOUT, path, request).await
     }
 
     /// Sends a request that has one answer.
     pub async fn ask_within<Q, A>(
         &mut self,
-        patience: Duration,
+        time_limit: Duration,
         path: &'static str,
         request: Q,
     ) -> Result<A, Status>
@@ -296,10 +335,12 @@ impl Client {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        let answer = within(patience, async { self.call(path, request).await?.message().await });
+        let answer =
+            with_time_limit(time_limit, async { self.call(path, request).await?.message().await });
         answer.await?.ok_or_else(|| Status::internal("the answer is empty"))
     }
 
+    /// Sends a request with the token, and returns the stream of answers.
     pub(super) async fn call<Q, A>(
         &mut self,
         path: &'static str,
@@ -319,24 +360,24 @@ impl Client {
     }
 }
 
-async fn within<T>(
-    patience: Duration,
+async fn with_time_limit<T>(
+    time_limit: Duration,
     work: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    let silent = |_| Status::unavailable(format!("the member sent nothing for {patience:?}"));
-    timeout(patience, work).await.map_err(silent)?
+    let timed_out = |_| Status::unavailable(format!("the member sent nothing for {time_limit:?}"));
+    timeout(time_limit, work).await.map_err(timed_out)?
 }
 
 /// Explains why a server that accepted the connection gave no answer.
-fn refused(
+fn handshake_error(
     endpoint: &Endpoint,
     trust: Option<&Trust>,
     settings: &Settings,
-    name: &str,
+    server_name: &str,
     error: &anyhow::Error,
 ) -> anyhow::Error {
     let reason = match trust {
-        Some(trust) => explain::of_tls(trust, settings, name, error),
+        Some(trust) => explain::handshake_failure(trust, settings, server_name, error),
         None => Some("the server closed the connection: it may expect TLS".to_owned()),
     };
     match reason {
@@ -347,26 +388,30 @@ fn refused(
     }
 }
 
-fn failure(status: &Status) -> anyhow::Error {
-    failure_of(status, "taking a snapshot requires a user with the root role")
+fn snapshot_error(status: &Status) -> anyhow::Error {
+    status_error(status, "taking a snapshot requires a user with the root role")
 }
 
-/// Converts a status. `needs` says which user may send the request.
-pub fn failure_of(status: &Status, needs: &str) -> anyhow::Error {
+/// Converts a gRPC status into an error, which is a [`Failure::Broken`] if another attempt may
+/// help. `required_user` is a sentence that says which user may send the request.
+pub fn status_error(status: &Status, required_user: &str) -> anyhow::Error {
     let message = status.message();
     if Denial::of(message) == Some(Denial::NeedsUser) {
-        return anyhow!("{message}; {needs}: pass one with --user");
+        return anyhow!("{message}; {required_user}: pass one with --user");
     }
     match status.code() {
-        // Any change to users or roles outdates a token.
-        _ if message.contains("revision") && message.ends_with("is old") => broken(status),
-        _ if message.ends_with("invalid auth token") || status.source().is_some() => broken(status),
-        Code::Unavailable | Code::Internal | Code::Unauthenticated => broken(status),
+        // Any change to users or roles invalidates a token.
+        _ if message.contains("revision") && message.ends_with("is old") => transient_error(status),
+        _ if message.ends_with("invalid auth token") || status.source().is_some() => {
+            transient_error(status)
+        }
+        Code::Unavailable | Code::Internal | Code::Unauthenticated => transient_error(status),
         _ => anyhow!("{message}"),
     }
 }
 
-fn broken(status: &Status) -> anyhow::Error {
+/// Creates a [`Failure::Broken`] that names the root cause of `status`.
+fn transient_error(status: &Status) -> anyhow::Error {
     let cause = std::iter::successors(status.source(), |cause| (*cause).source()).last();
     Failure::Broken(cause.map_or_else(
         || status.message().to_owned(),

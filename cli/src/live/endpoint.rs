@@ -28,20 +28,21 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Parses a URL or `HOST:PORT`. `prefers_tls` decides if the scheme does not.
+    /// Parses a URL or `HOST:PORT`. `prefers_tls` applies if the scheme is `unix` or missing.
     pub fn parse(given: &str, prefers_tls: bool) -> Result<Self> {
         let has_user = given.contains('@') && !given.starts_with("unix");
         ensure!(
             !has_user,
             "an endpoint cannot contain a user name or password: use --user instead"
         );
+
         let (scheme, address) = match given.split_once(':') {
             Some((scheme @ ("unix" | "unixs"), path)) => {
                 (scheme, path.strip_prefix("//").unwrap_or(path))
             }
             _ => {
                 let (scheme, rest) = given.split_once("://").unwrap_or(("", given));
-                (scheme, unwrapped(rest.split('/').next().unwrap_or(rest)))
+                (scheme, strip_brackets(rest.split('/').next().unwrap_or(rest)))
             }
         };
         let has_tls = match scheme.to_ascii_lowercase().as_str() {
@@ -50,6 +51,7 @@ impl Endpoint {
             "unix" | "" => prefers_tls,
             _ => bail!("endpoint {given}: the scheme must be http, https, unix or unixs"),
         };
+
         let is_unix = scheme.starts_with("unix");
         let parts = HostPort::split(address).filter(|_| !is_unix);
         ensure!(
@@ -58,19 +60,21 @@ impl Endpoint {
         );
         let address = match parts {
             Some(HostPort { host: "", port }) => format!("localhost:{port}"),
-            // Go allows brackets around any host. The system's resolver allows them only around an IPv6 address.
+            // Go allows brackets around any host. The system's resolver allows them only around an
+            // IPv6 address.
             Some(HostPort { host, port }) if !host.contains(':') => {
-                format!("{}:{port}", unwrapped(host))
+                format!("{}:{port}", strip_brackets(host))
             }
             _ => address.to_owned(),
         };
         Ok(Self { given: given.to_owned(), address, is_unix, has_tls })
     }
 
-    /// The name that the server's certificate must have. For a unix socket, it comes from the name of the file.
+    /// The name that the server's certificate must have. For a unix socket, it comes from the name
+    /// of the file.
     pub fn host(&self) -> &str {
-        let last = self.address.rsplit('/').next().unwrap_or_default();
-        HostPort::split(last).unwrap_or(HostPort { host: last, port: "" }).bare_host()
+        let file_name = self.address.rsplit('/').next().unwrap_or_default();
+        HostPort::split(file_name).unwrap_or(HostPort { host: file_name, port: "" }).bare_host()
     }
 
     /// Connects, without TLS.
@@ -85,13 +89,17 @@ impl Endpoint {
     }
 }
 
-/// Splits a list of endpoints. It may stand in brackets, as etcdctl's help prints it, and its items in quotes, as in CSV.
+/// Splits a list of endpoints at its commas. The list may be in brackets, as etcdctl's help prints
+/// it, and its items in quotes, as in CSV.
 pub fn split(list: &str) -> Vec<String> {
-    list.split(',').map(|one| unwrapped(one.trim()).trim().trim_matches('"').to_owned()).collect()
+    list.split(',')
+        .map(|item| strip_brackets(item.trim()).trim().trim_matches('"').to_owned())
+        .collect()
 }
 
-/// Removes the brackets around `text`, or the one that opens or closes a list. Those of an IPv6 address stay.
-fn unwrapped(text: &str) -> &str {
+/// Removes the brackets around `text`, or the one that opens or closes a list. Those of an IPv6
+/// address stay.
+fn strip_brackets(text: &str) -> &str {
     let inner = match text.matches('[').count().cmp(&text.matches(']').count()) {
         Ordering::Greater => text.strip_prefix('['),
         Ordering::Less => text.strip_suffix(']'),

@@ -15,11 +15,12 @@ use tokio_rustls::rustls::{
 use super::certificate::outdated;
 use crate::tls::provider;
 
-/// A certificate and its key.
+/// A client certificate and its private key.
 pub struct Credential(pub(super) Arc<CertifiedKey>);
 
 impl Credential {
-    /// That of the first user in a kubeconfig. Tokens and plugins are not followed.
+    /// Reads the credential of the first user in a kubeconfig. Tokens and plugins are not
+    /// supported.
     pub fn in_kubeconfig(file: &Path) -> Option<Self> {
         let config = yaml::read(&edited::read_text(file).ok()?).ok()?;
         let user = &config["users"][0]["user"];
@@ -30,6 +31,7 @@ impl Credential {
         Self::new(&read("client-certificate")?, &read("client-key")?)
     }
 
+    /// Reads a credential from two PEM files. Returns `None` if either is unusable.
     pub fn in_files(certificate: &Path, key: &Path) -> Option<Self> {
         Self::new(&edited::read_text(certificate).ok()?, &edited::read_text(key).ok()?)
     }
@@ -45,13 +47,13 @@ impl Credential {
         Some(Self(Arc::new(CertifiedKey::new(chain, key))))
     }
 
-    /// The name of the Node, if it is a kubelet's.
+    /// Returns the name of the Node if this is a kubelet's certificate.
     pub fn node_name(&self) -> Option<String> {
         let subject = Certificate::from_der(self.0.cert.first()?)?.subject;
         Some(subject.split_once("system:node:")?.1.split([',', ' ']).next()?.to_owned())
     }
 
-    /// Says that it is not valid now.
+    /// Returns why the certificate is not valid now, or `None` if it is.
     pub fn outdated(&self) -> Option<String> {
         outdated(&Certificate::from_der(self.0.cert.first()?)?)
     }

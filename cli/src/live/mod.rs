@@ -1,9 +1,12 @@
 //! Talks to running members, with etcdctl's flags and variables. The engine decides what to ask.
 //!
-//! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
-//! `client` talks to one member, and `peers` compares it with the others. `trust` decides about certificates, and `explain` says what is wrong with them.
-//! `probe` reads from the member that `bench` measures.
-//! `peer_port` recognises an endpoint that is not meant for clients. `monitor` answers those who watch the archiver, and `remote` asks the servers of this node.
+//! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` parses
+//! addresses, and `srv` finds addresses in the DNS. `client` talks to one member, and `peers`
+//! compares it with the others. `trust` verifies certificates, and `explain` says what is wrong
+//! with them. `probe` reads from the member that `bench` measures. `peer_port` recognises an
+//! endpoint that is not meant for clients. `monitor` serves the archiver's metrics and health, and
+//! `remote` calls the servers of this node. `rehearse` boots a real etcd from a backup, and
+//! `tether` cleans up after it.
 
 mod certificate;
 mod client;

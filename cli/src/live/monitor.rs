@@ -18,9 +18,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Limits on the clients, so that they cannot use up the files that the archiver may open.
-const CONNECTIONS: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The number and the duration of connections are limited, so that clients cannot use up the
+/// archiver's file descriptors.
+const MAX_CONNECTIONS: usize = 64;
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A server that runs until it is dropped.
 pub struct Listening {
@@ -28,6 +30,7 @@ pub struct Listening {
     _runtime: Runtime,
 }
 
+/// Serves `/metrics` and `/health` at `address` on a background thread.
 pub fn listen(address: SocketAddr, monitor: Monitor) -> io::Result<Listening> {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let listener = runtime.block_on(TcpListener::bind(address))?;
@@ -36,22 +39,24 @@ pub fn listen(address: SocketAddr, monitor: Monitor) -> io::Result<Listening> {
     Ok(Listening { address, _runtime: runtime })
 }
 
+/// Accepts connections forever, and answers one request on each.
 async fn accept(listener: TcpListener, monitor: Monitor) {
     let mut connections = JoinSet::new();
     loop {
-        if connections.len() >= CONNECTIONS {
+        if connections.len() >= MAX_CONNECTIONS {
             connections.join_next().await;
         }
         let Ok((stream, _)) = listener.accept().await else {
-            sleep(Duration::from_millis(100)).await;
+            sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
+
         let monitor = monitor.clone();
         let service =
             service_fn(move |request| ready(Ok::<_, Infallible>(answer(&request, &monitor))));
         let serving =
             http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-        connections.spawn(timeout(PATIENCE, serving));
+        connections.spawn(timeout(CONNECTION_TIMEOUT, serving));
     }
 }
 
@@ -65,9 +70,10 @@ fn answer(request: &Request<Incoming>, monitor: &Monitor) -> Response<String> {
         ("/health", Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
         _ => (StatusCode::NOT_FOUND, "ask for /metrics or /health\n".to_owned()),
     };
+
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
+    let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
     response
 }

@@ -1,6 +1,7 @@
 //! Recognises etcd's peer port, which users mistake for the client port next to it.
 //!
-//! Source: etcd `server/etcdserver/api/etcdhttp/peer.go`. Only the peer port lists the members at `/members`.
+//! Source: etcd `server/etcdserver/api/etcdhttp/peer.go`. Only the peer port lists the members at
+//! `/members`.
 
 use std::sync::Arc;
 
@@ -12,8 +13,10 @@ use tonic::body::Body;
 
 use super::{endpoint::Endpoint, trust::Trust};
 
-/// What to add to an error about certificates. The peer port can have its own, and then it cannot be asked.
-pub const POSSIBLE: &str = "if this endpoint is etcd's peer port, use the client URL instead";
+/// The hint for errors about certificates. A peer port can have its own certificates, and
+/// [`explain`] cannot recognise it then.
+pub const PEER_PORT_HINT: &str = "if this endpoint is etcd's peer port, use the client URL instead";
+const MAX_BODY_BYTES: usize = 1 << 20;
 
 #[derive(Deserialize)]
 struct Member {
@@ -23,7 +26,8 @@ struct Member {
     client_urls: Vec<String>,
 }
 
-/// Returns the error for `endpoint` if it answers as a peer port. `tls` has the name that its certificate must have.
+/// Returns the error message for `endpoint` if it answers like a peer port. `tls` is passed to
+/// [`Trust::secure`].
 pub async fn explain(endpoint: &Endpoint, tls: Option<(&Arc<Trust>, &str)>) -> Option<String> {
     let stream = Trust::secure(tls, "http/1.1", endpoint.dial().await.ok()?).await.ok()?;
     let (mut requests, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
@@ -34,12 +38,12 @@ pub async fn explain(endpoint: &Endpoint, tls: Option<(&Arc<Trust>, &str)>) -> O
         return None;
     }
 
-    let body = Limited::new(answer.into_body(), 1 << 20).collect().await.ok()?.to_bytes();
+    let body = Limited::new(answer.into_body(), MAX_BODY_BYTES).collect().await.ok()?.to_bytes();
     let members: Vec<Member> = serde_json::from_slice(&body).ok()?;
     let is_endpoint =
         |url: &String| Endpoint::parse(url, false).is_ok_and(|it| it.address == endpoint.address);
-    let own = members.iter().find(|member| member.peer_urls.iter().any(is_endpoint));
-    let client_url = match own.and_then(|member| member.client_urls.first()) {
+    let this_member = members.iter().find(|member| member.peer_urls.iter().any(is_endpoint));
+    let client_url = match this_member.and_then(|member| member.client_urls.first()) {
         Some(url) => format!("which is {}", crate::output::escape(url)),
         None => "which is in etcd's --advertise-client-urls".to_owned(),
     };

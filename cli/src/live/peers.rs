@@ -1,4 +1,5 @@
-//! Asks the other members of a cluster, to tell whether the one that sends a snapshot lags or has diverged.
+//! Asks the other members of a cluster, to tell whether the one that sends a snapshot lags or has
+//! diverged.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,9 +16,9 @@ use tokio::{
 use super::{client::Client, settings::Settings};
 
 /// The pause before the reading that confirms a difference.
-const PAUSE: Duration = Duration::from_millis(300);
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(300);
 
-/// What the other members say.
+/// The result of comparing a member with the other members.
 #[derive(Default)]
 pub struct Peers {
     pub leader_revision: Option<i64>,
@@ -28,8 +29,9 @@ pub struct Peers {
     pub is_behind_proxy: bool,
 }
 
-/// Compares `sender`, which `client` talks to, with each member that answers within the dial timeout.
-pub async fn ask(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> Peers {
+/// Compares `sender`, which `client` talks to, with each member that answers within the dial
+/// timeout.
+pub async fn compare(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> Peers {
     let members = timeout(settings.dial_timeout, client.clone().members()).await;
     let members = members.ok().flatten().unwrap_or_default();
     // A proxy lists itself instead of the members, without an ID.
@@ -43,6 +45,7 @@ pub async fn ask(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> 
     if others.is_empty() {
         return Peers::default();
     }
+
     let mut connecting = JoinSet::new();
     for member in others.iter().cloned() {
         let (client, settings) = (client.clone(), Arc::clone(settings));
@@ -55,8 +58,8 @@ pub async fn ask(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> 
     let mut clients = vec![client.clone()];
     clients.extend(connecting.join_all().await.into_iter().flatten());
 
-    let first = read(&clients, settings).await;
-    let reading_of = |id: MemberId| first.iter().find(|reading| reading.member_id == id);
+    let first_readings = read_all(&clients, settings).await;
+    let reading_of = |id: MemberId| first_readings.iter().find(|reading| reading.member_id == id);
     let ids = others.iter().map(|member| MemberId(member.id));
     let mut peers = Peers {
         leader_revision: sender.leader.and_then(reading_of).map(|leader| leader.revision),
@@ -64,21 +67,24 @@ pub async fn ask(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> 
         is_behind_proxy: false,
         unreachable: ids.filter(|id| reading_of(*id).is_none()).collect(),
     };
+
+    // A difference only counts if a second reading confirms it.
     let own = reading_of(sender.member_id);
-    if own.is_some_and(|own| first.iter().any(|other| own.contradicts(other))) {
-        sleep(PAUSE).await;
-        let second = read(&clients, settings).await;
-        peers.disagreement = Disagreement::find(sender.member_id, voters, [&first, &second]);
+    if own.is_some_and(|own| first_readings.iter().any(|other| own.contradicts(other))) {
+        sleep(CONFIRMATION_DELAY).await;
+        let second_readings = read_all(&clients, settings).await;
+        peers.disagreement =
+            Disagreement::find(sender.member_id, voters, [&first_readings, &second_readings]);
     }
     peers
 }
 
 /// Reads all members at the same time, so that few entries lie between their answers.
-async fn read(clients: &[Client], settings: &Settings) -> Vec<Reading> {
+async fn read_all(clients: &[Client], settings: &Settings) -> Vec<Reading> {
     let mut reading = JoinSet::new();
     for mut client in clients.iter().cloned() {
-        let patience = settings.dial_timeout;
-        reading.spawn(async move { timeout(patience, client.reading()).await.ok().flatten() });
+        let time_limit = settings.dial_timeout;
+        reading.spawn(async move { timeout(time_limit, client.reading()).await.ok().flatten() });
     }
     let mut readings = Vec::from_iter(reading.join_all().await.into_iter().flatten());
     readings.sort_by_key(|reading| reading.member_id);

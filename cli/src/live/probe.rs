@@ -25,7 +25,7 @@ impl<'p> ProbedMember<'p> {
     pub fn connect(context: &'p Context, connection: &Connection, any: bool) -> Result<Self> {
         let cluster = Cluster::new(context, connection, any)?;
         let endpoint = cluster.healthiest()?.endpoint;
-        let variables = variables(connection, &cluster.settings, &endpoint);
+        let variables = child_variables(connection, &cluster.settings, &endpoint);
         let settings =
             Settings { endpoints: vec![endpoint.clone()], ..Settings::clone(&cluster.settings) };
         Ok(Self { session: Session::with_settings(context, settings)?, endpoint, variables })
@@ -56,22 +56,24 @@ impl fmt::Debug for ProbedMember<'_> {
     }
 }
 
-/// Turns the flags, the variables and a password from the prompt into the variables for a command that saves from `endpoint`.
-fn variables(connection: &Connection, settings: &Settings, endpoint: &str) -> Variables {
+/// Turns the flags, the variables and a password from the prompt into the variables for a command
+/// that saves from `endpoint`.
+fn child_variables(connection: &Connection, settings: &Settings, endpoint: &str) -> Variables {
     let inherited = env::vars_os().filter_map(|(name, value)| {
         Some((name.to_str()?.strip_prefix("ETCDCTL_")?.to_owned(), value))
     });
     let flags = connection.given.iter().map(|(flag, value)| (variable_name(flag), value.into()));
-    let mut all: BTreeMap<String, OsString> = inherited.chain(flags).collect();
+    let mut values: BTreeMap<String, OsString> = inherited.chain(flags).collect();
 
-    // With a single SRV record, the lookup must stay, because it decides which name the certificate must have.
+    // With a single SRV record, the lookup must stay, because it decides which name the certificate
+    // must have.
     if settings.endpoints.len() > 1 {
-        all.remove("DISCOVERY_SRV");
-        all.insert("ENDPOINTS".to_owned(), endpoint.into());
+        values.remove("DISCOVERY_SRV");
+        values.insert("ENDPOINTS".to_owned(), endpoint.into());
     }
     if let Some(user) = settings.user.as_ref().filter(|user| !user.password.is_empty()) {
-        all.insert("USER".to_owned(), (&user.name).into());
-        all.insert("PASSWORD".to_owned(), (&user.password).into());
+        values.insert("USER".to_owned(), (&user.name).into());
+        values.insert("PASSWORD".to_owned(), (&user.password).into());
     }
-    Variables(all.into_iter().map(|(name, value)| (format!("ETCDCTL_{name}"), value)).collect())
+    Variables(values.into_iter().map(|(name, value)| (format!("ETCDCTL_{name}"), value)).collect())
 }

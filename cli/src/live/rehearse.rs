@@ -28,122 +28,141 @@ use ring::{hmac, rand};
 use tokio::runtime::Runtime;
 
 use super::{
-    client::{Client, Failure, PART, failure_of},
+    client::{Client, Failure, SLOW_ANSWER_TIMEOUT, status_error},
     endpoint::Endpoint,
     settings::Settings,
     tether::Enclosure,
 };
 
-const NAME: &str = "rehearsal";
+const MEMBER_NAME: &str = "rehearsal";
 /// Unix sockets in the private directory. etcd 3.4 requires names in the form of a host and a port.
-const CLIENT: &str = "localhost:1";
+const CLIENT_SOCKET: &str = "localhost:1";
 const PEER_URL: &str = "unix://localhost:2";
 /// Room for two segments of the WAL, and for the db to grow.
-const ROOM: u64 = 256 << 20;
+const SPARE_BYTES: u64 = 256 << 20;
 
-/// The program of a server.
+/// An etcd server binary.
 pub struct Server {
     path: PathBuf,
     pub version: String,
 }
 
+/// The result of booting a server from a backup.
 pub struct TestRestoreOutcome {
-    /// What the server had to answer.
+    /// The HashKV of the backup, which the server must report too.
     pub expected_hash: HashKv,
-    /// `None` if the backup is not one file.
+    /// The checksum of the backup, or `None` if it is not one file.
     pub file_digest: Option<Digest>,
-    /// Or why the server failed.
+    /// The time to open and restore the backup, boot the server and write a key, or why the server
+    /// failed.
     pub time_to_first_write: Result<Duration>,
 }
 
 impl Server {
-    /// Takes a path, or a name on `PATH`.
+    /// Finds the binary by its path or by its name on `PATH`, and asks for its version.
     pub fn find(given: &Path) -> Result<Self> {
         let name = given.to_str().filter(|name| !name.contains('/'));
         let path = name
             .and_then(on_path)
             .map_or_else(|| std::path::absolute(given), std::path::absolute)?;
-        let wrong = || {
+        let advice = || {
             format!(
                 "--rehearse {}: pass an etcd server binary, such as /usr/bin/etcd",
                 given.display()
             )
         };
-        let ran = Command::new(&path)
+        let output = Command::new(&path)
             .arg("--version")
             .stdin(Stdio::null())
             .output()
-            .with_context(wrong)?;
-        ensure!(ran.status.success(), wrong());
-        let said = String::from_utf8_lossy(&ran.stdout);
-        let version = said.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+            .with_context(advice)?;
+        ensure!(output.status.success(), advice());
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let version = stdout.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         Ok(Self { path, version: version.unwrap_or("of an unknown version").to_owned() })
     }
 
-    /// An error means that the test could not be run.
+    /// Restores the backup at `path` into a temporary directory, and boots the server from it. An
+    /// error means that the test could not be run; a failure of the server is part of the outcome.
     pub fn test_restore(
         &self,
         path: &Path,
-        reading: &member::Options,
+        options: &member::Options,
         progress: &dyn Progress,
     ) -> Result<TestRestoreOutcome> {
         let started = Instant::now();
-        let backup = Rehearsal::open(path, reading, progress)?;
-        let opening = started.elapsed();
-        let (expected, bytes) = (backup.expected(progress)?, backup.db_bytes() + ROOM);
+        let backup = Rehearsal::open(path, options, progress)?;
+        let time_to_open = started.elapsed();
+        let (expected, needed_bytes) =
+            (backup.expected(progress)?, backup.db_bytes() + SPARE_BYTES);
         let file_digest = backup.file_digest(progress)?;
 
         let started = Instant::now();
-        let in_memory = reading.unpacking.has_plaintext().then(|| in_memory(bytes)).flatten();
-        let enclosure = Enclosure::new(&in_memory.clone().unwrap_or_else(env::temp_dir))?;
-        let data = enclosure.path().join("data");
+        let memory_dir =
+            options.unpacking.has_plaintext().then(|| tmpfs_with_room(needed_bytes)).flatten();
+        let enclosure = Enclosure::new(&memory_dir.clone().unwrap_or_else(env::temp_dir))?;
+        let data_dir = enclosure.path().join("data");
         backup
             .restore(
-                restore::Options::one_member(NAME, PEER_URL, &data),
-                in_memory.is_some(),
+                restore::Options::one_member(MEMBER_NAME, PEER_URL, &data_dir),
+                memory_dir.is_some(),
                 progress,
             )
             .context(
                 "the test restore could not create a data dir in TMPDIR (you can set TMPDIR to a directory on a tmpfs)",
             )?;
+
         let mut command = enclosure.command(&self.path);
-        let settings = Settings::with_token(admit_root(&mut command, enclosure.path())?);
+        let settings = Settings::with_token(issue_root_token(&mut command, enclosure.path())?);
         // The path of a socket has at most 107 bytes, and TMPDIR may be longer.
         let dir = fs::File::open(enclosure.path())?;
-        let endpoint =
-            Endpoint::parse(&format!("unix:///proc/self/fd/{}/{CLIENT}", dir.as_raw_fd()), false)?;
+        let endpoint = Endpoint::parse(
+            &format!("unix:///proc/self/fd/{}/{CLIENT_SOCKET}", dir.as_raw_fd()),
+            false,
+        )?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let etcd =
-            Etcd::spawn(command, NAME, &data, [&format!("unix://{CLIENT}"), PEER_URL], 2 * bytes)?;
-        let served = Running { etcd, runtime, endpoint, settings, progress }.examine(expected);
+        let etcd = Etcd::spawn(
+            command,
+            MEMBER_NAME,
+            &data_dir,
+            [&format!("unix://{CLIENT_SOCKET}"), PEER_URL],
+            2 * needed_bytes,
+        )?;
+
+        let checked = RunningServer { etcd, runtime, endpoint, settings, progress }
+            .check_hash_and_write(expected);
         progress.go_on()?;
-        let time_to_first_write = served.map(|()| opening + started.elapsed());
+        let time_to_first_write = checked.map(|()| time_to_open + started.elapsed());
         Ok(TestRestoreOutcome { expected_hash: expected, file_digest, time_to_first_write })
     }
 }
 
-/// A temporary directory in memory with room for so many bytes.
-fn in_memory(bytes: u64) -> Option<PathBuf> {
-    const TMPFS: u64 = 0x0102_1994;
+/// Returns a temporary directory that is in memory and has at least `bytes` free.
+fn tmpfs_with_room(bytes: u64) -> Option<PathBuf> {
+    const TMPFS_MAGIC: u64 = 0x0102_1994;
     let is_tmpfs = |dir: &PathBuf| {
-        rustix::fs::statfs(dir).is_ok_and(|on| i128::from(on.f_type) == i128::from(TMPFS))
+        rustix::fs::statfs(dir)
+            .is_ok_and(|stats| i128::from(stats.f_type) == i128::from(TMPFS_MAGIC))
     };
     let fits = |dir: &PathBuf| {
-        rustix::fs::statvfs(dir).is_ok_and(|on| on.f_bavail.saturating_mul(on.f_frsize) >= bytes)
+        rustix::fs::statvfs(dir)
+            .is_ok_and(|stats| stats.f_bavail.saturating_mul(stats.f_frsize) >= bytes)
     };
     let dirs =
         [env::temp_dir()].into_iter().chain(env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from));
     dirs.filter(is_tmpfs).find(fits)
 }
 
-/// Gives the server a new key for its tokens, and returns a token for root. So the backup boots unchanged, and needs no password.
-fn admit_root(command: &mut Command, dir: &Path) -> Result<String> {
+/// Gives the server a new key for its tokens, and returns a token for root that is signed with it.
+/// The backup thus boots unchanged, and no password is needed.
+fn issue_root_token(command: &mut Command, dir: &Path) -> Result<String> {
     let key: [u8; 32] = rand::generate(&rand::SystemRandom::new())
         .map_err(|_| anyhow!("cannot get random numbers from the operating system"))?
         .expose();
     fs::write(dir.join("key"), key)?;
     command.args(["--auth-token", "jwt,priv-key=key,sign-method=HS256"]);
-    // A token must not be older than the last change of a user.
+
+    // The token's revision must not be older than the last change of a user, so it is far ahead.
     let claims = format!(r#"{{"username":"root","revision":{}}}"#, 1_u64 << 52);
     let signed = [r#"{"alg":"HS256","typ":"JWT"}"#, &claims]
         .map(|part| URL_SAFE_NO_PAD.encode(part))
@@ -152,7 +171,8 @@ fn admit_root(command: &mut Command, dir: &Path) -> Result<String> {
     Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }
 
-struct Running<'r> {
+/// A server that was started from the backup, and the means to call it.
+struct RunningServer<'r> {
     etcd: Etcd,
     runtime: Runtime,
     endpoint: Endpoint,
@@ -160,25 +180,28 @@ struct Running<'r> {
     progress: &'r dyn Progress,
 }
 
-impl Running<'_> {
-    fn examine(mut self, expected: HashKv) -> Result<()> {
+impl RunningServer<'_> {
+    /// Checks that the server has the revision and the HashKV of the backup, and that it accepts a
+    /// write.
+    fn check_hash_and_write(mut self, expected: HashKv) -> Result<()> {
         const HASH: &str = "/etcdserverpb.Maintenance/HashKV";
         let HashKv { hash, hash_revision: revision, .. } = expected;
-        let mut found: HashKvResponse = self.ask(HASH, &HashKvRequest { revision: 0 })?;
-        let served = found.header.unwrap_or_default().revision;
-        // A short lease may have ended already.
-        if served > revision {
-            found = self.ask(HASH, &HashKvRequest { revision })?;
+        let mut response: HashKvResponse = self.ask(HASH, &HashKvRequest { revision: 0 })?;
+        let served_revision = response.header.unwrap_or_default().revision;
+        // A short lease may have expired already, which creates a newer revision.
+        if served_revision > revision {
+            response = self.ask(HASH, &HashKvRequest { revision })?;
         }
         ensure!(
-            served >= revision,
-            "the server has revision {served}, but the backup has revision {revision}"
+            served_revision >= revision,
+            "the server has revision {served_revision}, but the backup has revision {revision}"
         );
         ensure!(
-            found.hash == hash,
+            response.hash == hash,
             "the server has HashKV {}, but the backup has {hash}",
-            found.hash
+            response.hash
         );
+
         let put = PutRequest { key: b"etcdsnap-rehearsal".into(), ..PutRequest::default() };
         self.ask("/etcdserverpb.KV/Put", &put).map(|Nothing {}| ())
     }
@@ -195,17 +218,17 @@ impl Running<'_> {
                 let Ok(mut client) = Client::connect(endpoint, settings).await else {
                     return Ok(None);
                 };
-                let status = match client.ask_within(PART, path, request.clone()).await {
+                let status = match client.ask_within(SLOW_ANSWER_TIMEOUT, path, request.clone()).await {
                     Ok(answer) => return Ok(Some(answer)),
                     Err(status) => status,
                 };
-                let said = status.message();
-                if said.ends_with("space exceeded") || said.ends_with("corrupt cluster") {
-                    bail!("{said}: the backup contains an active alarm, so restore it with --clear-alarms");
+                let message = status.message();
+                if message.ends_with("space exceeded") || message.ends_with("corrupt cluster") {
+                    bail!("{message}: the backup contains an active alarm, so restore it with --clear-alarms");
                 }
                 ensure!(
-                    failure_of(&status, "").is::<Failure>() && !said.contains("auth"),
-                    "{said}"
+                    status_error(&status, "").is::<Failure>() && !message.contains("auth"),
+                    "{message}"
                 );
                 Ok(None)
             })

@@ -31,11 +31,14 @@ use crate::{
     suggest::Next,
 };
 
-const ATTEMPTS: u64 = 3;
+const MAX_ATTEMPTS: u64 = 3;
+/// The pause after a failed attempt grows by this many milliseconds each time.
+const BACKOFF_STEP_MS: u64 = 500;
 /// How often to look for Ctrl-C while a member is silent.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Saves the snapshot of a running member. `answer` gets it with labelled facts about the member.
+/// Saves the snapshot of a running member. `answer` formats the result, and also gets labelled
+/// facts about the member.
 pub fn save(
     context: &Context,
     args: &Save,
@@ -66,6 +69,7 @@ pub fn save(
             }
         }));
     }
+
     let received = cluster.run(cluster.receive(&receiver))?.finish()?;
     for error in &received.sender.errors {
         context.warn(&format!("warning: the member reports: {error}"));
@@ -89,7 +93,7 @@ pub(super) struct Cluster<'c> {
 }
 
 impl<'c> Cluster<'c> {
-    /// Reads the flags. Only with `any` may they name several members.
+    /// Reads the flags. They may only name several members if `any` (`--any`) is set.
     pub fn new(context: &'c Context, connection: &Connection, any: bool) -> Result<Self> {
         let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
         let endpoints = settings.parsed_endpoints()?;
@@ -113,25 +117,26 @@ impl<'c> Cluster<'c> {
         // The other thread reads the connection and answers pings while this one hashes and writes.
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let patience = self.settings.command_timeout.unwrap_or(Duration::MAX);
+        let time_limit = self.settings.command_timeout.unwrap_or(Duration::MAX);
         let interrupted = async {
             while !self.context.ui.interrupted() {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        let done = runtime.block_on(async {
+        let result = runtime.block_on(async {
             tokio::select! {
-                done = work => done,
-                () = sleep(patience) => bail!("the snapshot took longer than the --command-timeout of {patience:?}"),
+                result = work => result,
+                () = sleep(time_limit) => bail!("the snapshot took longer than the --command-timeout of {time_limit:?}"),
                 () = interrupted => bail!("interrupted"),
             }
         });
         // Do not wait for a name server that does not answer.
         runtime.shutdown_background();
-        done.map_err(|error| self.suggest_after(&error).map_or(error, Into::into))
+        result.map_err(|error| self.suggested_command(&error).map_or(error, Into::into))
     }
 
-    fn suggest_after(&self, error: &anyhow::Error) -> Option<Next> {
+    /// Suggests a corrected command if `error` is about certificates.
+    fn suggested_command(&self, error: &anyhow::Error) -> Option<Next> {
         let Failure::Certificates(address, _) = error.downcast_ref()? else { return None };
         let failed = suggest::FailedConnection {
             address,
@@ -144,40 +149,46 @@ impl<'c> Cluster<'c> {
         Some(Next { message: format!("{error:#}; {}", next.message), ..next })
     }
 
+    /// Receives a snapshot. The first attempt is only repeated after a [`Failure::Broken`]. Later
+    /// attempts are repeated after any error that does not come from the engine.
     async fn receive<'r>(&self, receiver: &'r Receiver<'_>) -> Result<Transfer<'r>> {
-        let (mut asked, mut attempt) = (Vec::new(), 1);
+        let (mut tried, mut attempt) = (Vec::new(), 1);
         loop {
-            let error = match self.attempt(receiver, &mut asked).await {
+            let error = match self.attempt(receiver, &mut tried).await {
                 Ok(transfer) => return Ok(transfer),
                 Err(error) => error,
             };
+
             // A member that has answered before may be restarting.
             let is_broken = matches!(error.downcast_ref(), Some(Failure::Broken(_)));
             if !is_broken && (attempt == 1 || error.is::<etcdsnap_engine::Error>()) {
                 return Err(error);
             }
-            if attempt == ATTEMPTS {
-                let message = format!("nothing was written after {ATTEMPTS} attempts: {error:#}");
+            if attempt == MAX_ATTEMPTS {
+                let message =
+                    format!("nothing was written after {MAX_ATTEMPTS} attempts: {error:#}");
                 return Err(FlattenedError::new(message, SystemFault::of(error.as_ref())).into());
             }
             self.context
-                .warn(&format!("warning: attempt {attempt} of {ATTEMPTS} failed: {error:#}"));
-            sleep(Duration::from_millis(500 * attempt)).await;
+                .warn(&format!("warning: attempt {attempt} of {MAX_ATTEMPTS} failed: {error:#}"));
+            sleep(Duration::from_millis(BACKOFF_STEP_MS * attempt)).await;
             attempt += 1;
         }
     }
 
-    /// Receives one snapshot, and adds its endpoint to `asked`.
+    /// Receives one snapshot, and adds its endpoint to `tried`. If the other members outvote the
+    /// chosen one and there are several endpoints, it chooses once more.
     async fn attempt<'r>(
         &self,
         receiver: &'r Receiver<'_>,
-        asked: &mut Vec<String>,
+        tried: &mut Vec<String>,
     ) -> Result<Transfer<'r>> {
-        let (mut client, mut sender, mut peers) = self.choose_and_compare(asked).await?;
+        let (mut client, mut sender, mut peers) = self.choose_and_compare(tried).await?;
         let is_outvoted = peers.disagreement.as_ref().is_some_and(Disagreement::is_outvoted);
         if is_outvoted && self.endpoints.len() > 1 {
-            (client, sender, peers) = self.choose_and_compare(asked).await?;
+            (client, sender, peers) = self.choose_and_compare(tried).await?;
         }
+
         let (endpoint, settings) = (sender.endpoint.clone(), &*self.settings);
         sender.leader_revision = sender.leader_revision.or(peers.leader_revision);
         for id in peers.unreachable.iter().filter(|id| sender.leader != Some(**id)) {
@@ -192,6 +203,7 @@ impl<'c> Cluster<'c> {
         if let Some(disagreement) = peers.disagreement {
             transfer.set_disagreement(disagreement);
         }
+
         let received = async {
             // Tokens can have a very short life.
             client.sign_in(settings).await?;
@@ -205,16 +217,16 @@ impl<'c> Cluster<'c> {
         received.await.context(endpoint).map(|()| transfer)
     }
 
-    /// Chooses a member, adds its endpoint to `asked`, and compares it with the other members.
-    async fn choose_and_compare(&self, asked: &mut Vec<String>) -> Result<(Client, Sender, Peers)> {
-        let (client, sender) = self.choose(asked).await?;
-        asked.push(sender.endpoint.clone());
-        let peers = peers::ask(&client, &sender, &self.settings).await;
+    /// Chooses a member, adds its endpoint to `tried`, and compares it with the other members.
+    async fn choose_and_compare(&self, tried: &mut Vec<String>) -> Result<(Client, Sender, Peers)> {
+        let (client, sender) = self.choose(tried).await?;
+        tried.push(sender.endpoint.clone());
+        let peers = peers::compare(&client, &sender, &self.settings).await;
         Ok((client, sender, peers))
     }
 
-    /// Asks all members at once, and returns the healthiest. Those that have `failed` before come last.
-    async fn choose(&self, failed: &[String]) -> Result<(Client, Sender)> {
+    /// Asks all members at once, and returns the healthiest. Endpoints in `tried` rank last.
+    async fn choose(&self, tried: &[String]) -> Result<(Client, Sender)> {
         let ask = |endpoint: &Endpoint| {
             let (endpoint, settings) = (endpoint.clone(), Arc::clone(&self.settings));
             tokio::spawn(async move {
@@ -224,21 +236,26 @@ impl<'c> Cluster<'c> {
             })
         };
         let (mut members, mut errors) = (Vec::new(), Vec::new());
-        let asked: Vec<_> = self.endpoints.iter().map(ask).collect();
-        for (endpoint, asked) in self.endpoints.iter().zip(asked) {
-            match asked.await? {
+        let tasks: Vec<_> = self.endpoints.iter().map(ask).collect();
+        for (endpoint, task) in self.endpoints.iter().zip(tasks) {
+            match task.await? {
                 Ok(member) => members.push(member),
                 Err(error) => errors.push(error.context(endpoint.given.clone())),
             }
         }
-        let last = errors.pop_if(|_| members.is_empty());
+
+        // If no member has answered, the last error is returned. All other errors become warnings.
+        let last_error = errors.pop_if(|_| members.is_empty());
         errors.iter().for_each(|error| self.context.warn(&format!("warning: {error:#}")));
-        let is_one = members.is_sorted_by(|(_, one), (_, next)| one.cluster_id == next.cluster_id);
-        ensure!(is_one, "the endpoints belong to different clusters");
-        let rank = |(_, one): &(Client, Sender)| (!failed.contains(&one.endpoint), one.health());
+        let is_one_cluster =
+            members.is_sorted_by(|(_, sender), (_, next)| sender.cluster_id == next.cluster_id);
+        ensure!(is_one_cluster, "the endpoints belong to different clusters");
+
+        let rank =
+            |(_, sender): &(Client, Sender)| (!tried.contains(&sender.endpoint), sender.health());
         members
             .into_iter()
             .max_by_key(rank)
-            .ok_or_else(|| last.unwrap_or_else(|| anyhow!("no endpoint")))
+            .ok_or_else(|| last_error.unwrap_or_else(|| anyhow!("no endpoint")))
     }
 }

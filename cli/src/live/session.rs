@@ -1,4 +1,5 @@
-//! A connection for the engine's jobs, whose calls block. It connects and signs in again when that is needed.
+//! A connection for the engine's jobs, whose calls block. It connects and signs in again when that
+//! is needed.
 
 use std::{
     io::{self, Write},
@@ -24,25 +25,29 @@ use prost::Message;
 use tokio::{runtime::Runtime, time::sleep};
 
 use super::{
-    client::{ANSWER, Client, Failure, PART, STATUS, failure_of},
+    client::{ANSWER_TIMEOUT, Client, Failure, SLOW_ANSWER_TIMEOUT, STATUS, status_error},
     endpoint::Endpoint,
     settings::Settings,
 };
 use crate::{args::Connection, context::Context};
 
-/// How long a call may go on after a signal, and how long a member may take to show that it is current.
-const SHORT: Duration = Duration::from_secs(3);
+/// How long a call may go on after a signal, and how long a member may take to show that it is
+/// current.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a waiting call looks for a signal.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-const ARCHIVING: &str = "the archiver requires a user with the root role";
-const WRITING: &str = "this operation requires a user with permission to read and write the keys";
+const ARCHIVER_USER: &str = "the archiver requires a user with the root role";
+const WRITER_USER: &str =
+    "this operation requires a user with permission to read and write the keys";
 
-/// The members that the user named.
+/// A lazily opened connection to one of the members that the user named.
 pub struct Session<'s> {
     context: &'s Context,
     runtime: Runtime,
     settings: Settings,
     endpoints: Vec<Endpoint>,
-    /// The connection, and the number of the endpoint to try first for the next one.
+    /// The connection, and the index of the endpoint to try first when reconnecting.
     client: Mutex<(Option<Client>, usize)>,
 }
 
@@ -64,20 +69,21 @@ impl<'s> Session<'s> {
         self.endpoints.len() == 1
     }
 
+    /// Blocks until `work` is done. After a signal, it gets [`SHORT_TIMEOUT`] to finish.
     fn run<T>(&self, work: impl Future<Output = Result<T>>) -> io::Result<T> {
         let stopped = async {
             while !self.context.ui.interrupted() {
-                sleep(Duration::from_millis(50)).await;
+                sleep(POLL_INTERVAL).await;
             }
-            sleep(SHORT).await;
+            sleep(SHORT_TIMEOUT).await;
         };
-        let done = self.runtime.block_on(async {
+        let result = self.runtime.block_on(async {
             tokio::select! {
-                done = work => done,
+                result = work => result,
                 () = stopped => Err(anyhow!("interrupted")),
             }
         });
-        done.map_err(|error| {
+        result.map_err(|error| {
             let fault = SystemFault::of(error.as_ref());
             io::Error::other(FlattenedError::new(format!("{error:#}"), fault))
         })
@@ -88,29 +94,33 @@ impl<'s> Session<'s> {
         client.sign_in(&self.settings).await.map(|()| client)
     }
 
+    /// Returns the open connection, or else connects to the first endpoint that works. The search
+    /// begins after the endpoint that was tried last.
     async fn client(&self) -> Result<Client> {
-        let known = || self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        let (client, first) = known().clone();
+        let cached = || self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let (client, first_index) = cached().clone();
         let mut client = client.context("no endpoint");
-        for (number, endpoint) in
-            self.endpoints.iter().enumerate().cycle().skip(first).take(self.endpoints.len())
+        for (index, endpoint) in
+            self.endpoints.iter().enumerate().cycle().skip(first_index).take(self.endpoints.len())
         {
             if client.is_err() {
                 client = self
                     .connect(endpoint)
                     .await
-                    .map(Client::with_long_answers)
+                    .map(Client::without_size_limit)
                     .with_context(|| endpoint.given.clone());
-                *known() = (client.as_ref().ok().cloned(), number + 1);
+                *cached() = (client.as_ref().ok().cloned(), index + 1);
             }
         }
         client
     }
 
-    /// Sends a request that can be repeated, at most so many times.
+    /// Sends a request that is safe to repeat, and reconnects after a transient error, for at most
+    /// `attempts` attempts. If a learner refuses the request, the next endpoint is tried without
+    /// using up an attempt.
     fn ask<Q, A>(
         &self,
-        (attempts, patience, needs): (u32, Duration, &str),
+        (attempts, time_limit, required_user): (u32, Duration, &str),
         path: &'static str,
         request: &Q,
     ) -> io::Result<A>
@@ -118,19 +128,19 @@ impl<'s> Session<'s> {
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        let patience = self.settings.command_timeout.unwrap_or(patience);
+        let time_limit = self.settings.command_timeout.unwrap_or(time_limit);
         self.run(async {
-            let (mut failed, mut learners) = (0_u32, 0);
+            let (mut failures, mut learners) = (0_u32, 0);
             loop {
                 let mut client = self.client().await?;
                 let (error, is_anonymous) =
-                    match client.ask_within(patience, path, request.clone()).await {
+                    match client.ask_within(time_limit, path, request.clone()).await {
                         Ok(answer) => return Ok(answer),
                         Err(status) if status.message().ends_with("not supported for learner") => {
                             self.client.lock().unwrap_or_else(PoisonError::into_inner).0 = None;
                             learners += 1;
                             ensure!(
-                                learners < self.endpoints.len() * (failed as usize + 1),
+                                learners < self.endpoints.len() * (failures as usize + 1),
                                 "{}: {}; pass a running voting member with --endpoints",
                                 client.endpoint.given,
                                 status.message()
@@ -139,18 +149,23 @@ impl<'s> Session<'s> {
                         }
                         // Authentication may have been switched on since.
                         Err(status) => (
-                            failure_of(&status, needs),
+                            status_error(&status, required_user),
                             status.message().ends_with("user name is empty"),
                         ),
                     };
-                let may_pass =
+
+                let is_retryable =
                     error.is::<Failure>() || (is_anonymous && self.settings.user.is_some());
-                self.client.lock().unwrap_or_else(PoisonError::into_inner).0.take_if(|_| may_pass);
-                if !may_pass || failed + 1 == attempts {
+                self.client
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .0
+                    .take_if(|_| is_retryable);
+                if !is_retryable || failures + 1 == attempts {
                     return Err(error.context(client.endpoint.given));
                 }
-                sleep(Duration::from_secs(failed.into())).await;
-                failed += 1;
+                sleep(Duration::from_secs(failures.into())).await;
+                failures += 1;
             }
         })
     }
@@ -158,21 +173,26 @@ impl<'s> Session<'s> {
 
 impl Member for Session<'_> {
     fn status(&self) -> io::Result<StatusResponse> {
-        self.ask((2, SHORT, ARCHIVING), STATUS, &Nothing {})
+        self.ask((2, SHORT_TIMEOUT, ARCHIVER_USER), STATUS, &Nothing {})
     }
 
     fn read_linearizably(&self) -> io::Result<()> {
         let request =
             RangeRequest { key: b"health".into(), count_only: true, ..RangeRequest::default() };
-        self.ask((2, SHORT, ARCHIVING), "/etcdserverpb.KV/Range", &request).map(|Nothing {}| ())
+        self.ask((2, SHORT_TIMEOUT, ARCHIVER_USER), "/etcdserverpb.KV/Range", &request)
+            .map(|Nothing {}| ())
     }
 
     fn hash_kv(&self) -> io::Result<HashKvResponse> {
-        self.ask((2, PART, ARCHIVING), "/etcdserverpb.Maintenance/HashKV", &Nothing {})
+        self.ask(
+            (2, SLOW_ANSWER_TIMEOUT, ARCHIVER_USER),
+            "/etcdserverpb.Maintenance/HashKV",
+            &Nothing {},
+        )
     }
 
     fn snapshot(&self, out: &mut dyn Write) -> io::Result<()> {
-        // On a connection of its own, it does not hold up the short questions.
+        // The snapshot gets its own connection, so that it does not delay short requests.
         self.run(async {
             let endpoint = self.client().await?.endpoint;
             self.connect(&endpoint).await?.snapshot(|part| Ok(out.write_all(part)?)).await
@@ -182,30 +202,33 @@ impl Member for Session<'_> {
 
 impl Target for Session<'_> {
     fn statuses(&self) -> io::Result<Vec<StatusResponse>> {
-        let patience = self.settings.command_timeout.unwrap_or(ANSWER);
+        let time_limit = self.settings.command_timeout.unwrap_or(ANSWER_TIMEOUT);
         self.run(async {
-            // That no member can be reached is an error, not an unknown size.
+            // Fail if no member can be reached. An empty list would only mean an unknown size.
             self.client().await?;
-            let mut all = Vec::new();
+            let mut responses = Vec::new();
             for endpoint in &self.endpoints {
                 if let Ok(mut client) = self.connect(endpoint).await
-                    && let Ok(status) = client.ask_within(patience, STATUS, Nothing {}).await
+                    && let Ok(status) = client.ask_within(time_limit, STATUS, Nothing {}).await
                 {
-                    all.push(status);
+                    responses.push(status);
                 }
             }
-            Ok(all)
+            Ok(responses)
         })
     }
 
     fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse> {
-        self.ask((4, ANSWER, WRITING), "/etcdserverpb.KV/Txn", request)
+        self.ask((4, ANSWER_TIMEOUT, WRITER_USER), "/etcdserverpb.KV/Txn", request)
     }
 
     fn has_lease(&self, id: i64) -> io::Result<bool> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
-        let found: LeaseTimeToLiveResponse =
-            self.ask((4, ANSWER, WRITING), "/etcdserverpb.Lease/LeaseTimeToLive", &request)?;
+        let found: LeaseTimeToLiveResponse = self.ask(
+            (4, ANSWER_TIMEOUT, WRITER_USER),
+            "/etcdserverpb.Lease/LeaseTimeToLive",
+            &request,
+        )?;
         Ok(found.ttl >= 0)
     }
 }

@@ -20,7 +20,7 @@ use super::{
 use crate::args::Connection;
 
 /// Variables that etcdctl knows, but that have no effect on a snapshot.
-const IGNORED: [&str; 6] =
+const IGNORED_VARIABLES: [&str; 6] =
     ["API", "DEBUG", "HEX", "WRITE_OUT", "MAX_REQUEST_BYTES", "MAX_RECV_BYTES"];
 
 /// How to reach a member.
@@ -45,9 +45,10 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// For a server that this program has started, and to which the user's flags and variables do not apply.
+    /// Creates the settings for a server that this program has started. The user's flags and
+    /// variables do not apply to it.
     pub fn with_token(token: String) -> Self {
-        let patience = Duration::from_secs(60);
+        let keepalive = Duration::from_secs(60);
         Self {
             endpoints: Vec::new(),
             ca: None,
@@ -59,51 +60,56 @@ impl Settings {
             token: Some(token),
             dial_timeout: Duration::from_secs(1),
             command_timeout: None,
-            keepalive: (patience, patience),
+            keepalive: (keepalive, keepalive),
         }
     }
 
     pub fn parsed_endpoints(&self) -> Result<Vec<Endpoint>> {
-        self.endpoints.iter().map(|one| Endpoint::parse(one, self.prefers_tls)).collect()
+        self.endpoints.iter().map(|endpoint| Endpoint::parse(endpoint, self.prefers_tls)).collect()
     }
 
-    /// Reads the flags and the environment. Tells `warn` about variables that nothing uses.
+    /// Reads the flags and the environment. Calls `warn` for each unknown `ETCDCTL_*` variable.
     pub fn new(connection: &Connection, warn: impl Fn(&str)) -> Result<Self> {
         let variables = env::vars_os().filter_map(|(name, value)| {
             let name = name.to_str()?.strip_prefix("ETCDCTL_")?.to_owned();
             Some((name, value.into_string().ok()?))
         });
-        let mut given = Given { connection, variables: variables.collect() };
-        let dial_timeout = given.time("--dial-timeout")?.unwrap_or(Duration::from_secs(2));
-        let (endpoints, server_name) = given.endpoints(dial_timeout)?;
-        let ca = given.file("--cacert")?;
-        let client = match (given.file("--cert")?, given.file("--key")?) {
+        let mut sources = SettingSources { connection, variables: variables.collect() };
+
+        let dial_timeout = sources.time("--dial-timeout")?.unwrap_or(Duration::from_secs(2));
+        let (endpoints, server_name) = sources.endpoints(dial_timeout)?;
+        let ca = sources.file("--cacert")?;
+        let client = match (sources.file("--cert")?, sources.file("--key")?) {
             (None, None) => None,
             (certificate, key) => {
                 Some(certificate.zip(key).context("pass both --cert and --key, or neither")?)
             }
         };
-        let skips_verification = given.switch("--insecure-skip-tls-verify")?.unwrap_or(false);
+        let skips_verification = sources.switch("--insecure-skip-tls-verify")?.unwrap_or(false);
         let has_files = ca.is_some() || client.is_some() || server_name.is_some();
-        let is_plain = given.switch("--insecure-transport")?.unwrap_or(true);
+        let is_insecure_transport = sources.switch("--insecure-transport")?.unwrap_or(true);
         let settings = Self {
             endpoints,
             ca,
             client,
             server_name,
             skips_verification,
-            prefers_tls: has_files || skips_verification || !is_plain,
-            token: given.text("--auth-jwt-token")?,
+            prefers_tls: has_files || skips_verification || !is_insecure_transport,
+            token: sources.text("--auth-jwt-token")?,
             dial_timeout,
-            command_timeout: given.time("--command-timeout")?,
-            // gRPC for Go never asks more often than every 10 seconds, and servers drop clients that do.
+            command_timeout: sources.time("--command-timeout")?,
+            // gRPC for Go never asks more often than every 10 seconds, and servers drop clients
+            // that do.
             keepalive: (
-                given.time("--keepalive-time")?.unwrap_or_default().max(Duration::from_secs(10)),
-                given.time("--keepalive-timeout")?.unwrap_or(Duration::from_secs(6)),
+                sources.time("--keepalive-time")?.unwrap_or_default().max(Duration::from_secs(10)),
+                sources.time("--keepalive-timeout")?.unwrap_or(Duration::from_secs(6)),
             ),
-            user: given.user()?,
+            user: sources.user()?,
         };
-        for name in given.variables.keys().filter(|name| !IGNORED.contains(&name.as_str())) {
+
+        for name in
+            sources.variables.keys().filter(|name| !IGNORED_VARIABLES.contains(&name.as_str()))
+        {
             warn(&format!("warning: unknown variable ETCDCTL_{name}"));
         }
         Ok(settings)
@@ -115,17 +121,19 @@ pub fn variable_name(flag: &str) -> String {
     flag.trim_start_matches('-').replace('-', "_").to_uppercase()
 }
 
-/// The flags, and the variables that were not read yet, without their prefix.
-struct Given<'c> {
+/// The flags, and the `ETCDCTL_*` variables that have not been read yet, named without that prefix.
+struct SettingSources<'c> {
     connection: &'c Connection,
     variables: BTreeMap<String, String>,
 }
 
-impl Given<'_> {
+impl SettingSources<'_> {
+    /// Returns the value of `flag` or of its variable, and marks the variable as read. It is an
+    /// error if both are set.
     fn text(&mut self, flag: &str) -> Result<Option<String>> {
         let name = variable_name(flag);
-        let given = self.connection.given.iter().find(|(id, _)| *id == flag);
-        match (given, self.variables.remove(&name)) {
+        let flag_value = self.connection.given.iter().find(|(id, _)| *id == flag);
+        match (flag_value, self.variables.remove(&name)) {
             (Some(_), Some(_)) => {
                 bail!(
                     "{flag} conflicts with the environment variable ETCDCTL_{name}: remove one of them"
@@ -143,6 +151,7 @@ impl Given<'_> {
         Ok(text.map(PathBuf::from))
     }
 
+    /// Reads a boolean, in the spellings that Go's `strconv.ParseBool` accepts.
     fn switch(&mut self, flag: &str) -> Result<Option<bool>> {
         match self.text(flag)?.as_deref() {
             None => Ok(None),
@@ -155,26 +164,29 @@ impl Given<'_> {
     /// Reads a duration. Zero counts as not given.
     fn time(&mut self, flag: &str) -> Result<Option<Duration>> {
         /// Keeps deadlines within the range of the clock.
-        const LONGEST: Duration = Duration::from_secs(u32::MAX as u64);
+        const MAX_DURATION: Duration = Duration::from_secs(u32::MAX as u64);
         let time = self.text(flag)?.map(|text| humantime::parse_duration(&text));
         let time = time.transpose().with_context(|| flag.to_owned())?;
-        Ok(time.filter(|time| !time.is_zero()).map(|time| time.min(LONGEST)))
+        Ok(time.filter(|time| !time.is_zero()).map(|time| time.min(MAX_DURATION)))
     }
 
-    /// Returns the endpoints, and the name that their certificates must have if they come from the DNS.
-    fn endpoints(&mut self, patience: Duration) -> Result<(Vec<String>, Option<String>)> {
+    /// Returns the endpoints, and the name that their certificates must have if they come from the
+    /// DNS.
+    fn endpoints(&mut self, dns_timeout: Duration) -> Result<(Vec<String>, Option<String>)> {
         let named = self.text("--endpoints")?.unwrap_or_else(|| "127.0.0.1:2379".to_owned());
         let service = self.text("--discovery-srv-name")?.unwrap_or_default();
         let is_insecure = self.switch("--insecure-discovery")?.unwrap_or(true);
         let Some(domain) = self.text("--discovery-srv")?.filter(|domain| !domain.is_empty()) else {
             return Ok((endpoint::split(&named), None));
         };
-        let mut found = srv::endpoints(&srv::name_servers(), &domain, &service, patience)?;
+        let mut found = srv::endpoints(&srv::name_servers(), &domain, &service, dns_timeout)?;
         found.retain(|endpoint| is_insecure || endpoint.starts_with("https:"));
         ensure!(!found.is_empty(), "{domain} has no usable SRV records for etcd clients");
         Ok((found, (!is_insecure).then_some(domain)))
     }
 
+    /// Reads the user's name and password. The password comes from `--password`, from
+    /// `NAME:PASSWORD`, or else from a prompt or stdin.
     fn user(&mut self) -> Result<Option<AuthenticateRequest>> {
         let password = self.text("--password")?.filter(|password| !password.is_empty());
         let Some(user) = self.text("--user")?.filter(|user| !user.is_empty()) else {
@@ -196,7 +208,7 @@ impl Given<'_> {
 fn read_password(mut input: impl BufRead) -> Result<String> {
     let mut bytes = Vec::new();
     input.read_until(b'\n', &mut bytes)?;
-    // In UTF-16, that byte is only half of a character.
+    // In UTF-16, the newline byte is only half of a character.
     if str::from_utf8(&bytes).is_err() {
         bytes.extend_from_slice(input.fill_buf()?);
     }

@@ -15,7 +15,9 @@ use simple_dns::{
     CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer, rdata::RData,
 };
 
-/// The name servers of this machine.
+const DNS_PORT: u16 = 53;
+
+/// Returns the name servers in `/etc/resolv.conf`, or localhost if it has none.
 pub fn name_servers() -> Vec<SocketAddr> {
     // A comment may be in any encoding.
     let bytes = fs::read("/etc/resolv.conf").unwrap_or_default();
@@ -26,26 +28,29 @@ pub fn name_servers() -> Vec<SocketAddr> {
     if servers.is_empty() {
         servers.push(Ipv4Addr::LOCALHOST.into());
     }
-    servers.into_iter().map(|server| (server, 53).into()).collect()
+    servers.into_iter().map(|server| (server, DNS_PORT).into()).collect()
 }
 
-/// Returns the client URLs in `domain`, those with TLS first. `service` tells clusters of one domain apart, and may be empty.
+/// Returns the client URLs in `domain`, those with TLS first. `service` tells clusters of one
+/// domain apart, and may be empty.
 pub fn endpoints(
     servers: &[SocketAddr],
     domain: &str,
     service: &str,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Vec<String>> {
     let suffix = if service.is_empty() { String::new() } else { format!("-{service}") };
     let [secure, plain] = [("https", "-ssl"), ("http", "")].map(|(scheme, kind)| {
         let name = format!("_etcd-client{kind}{suffix}._tcp.{domain}");
         let mut found = Err(anyhow!("no DNS server is available"));
         for server in servers {
-            found = found.or_else(|_| look_up(*server, &name, patience));
+            found = found.or_else(|_| look_up(*server, &name, time_limit));
         }
         let found = found.with_context(|| format!("look up {name}"))?;
         anyhow::Ok(found.iter().map(|address| format!("{scheme}://{address}")).collect::<Vec<_>>())
     });
+
+    // One successful lookup is enough.
     match (secure, plain) {
         (Err(error), Err(_)) => Err(error),
         (secure, plain) => Ok(secure.into_iter().chain(plain).flatten().collect()),
@@ -53,7 +58,7 @@ pub fn endpoints(
 }
 
 /// Returns `HOST:PORT` for each SRV record of `name`.
-fn look_up(server: SocketAddr, name: &str, patience: Duration) -> Result<Vec<String>> {
+fn look_up(server: SocketAddr, name: &str, time_limit: Duration) -> Result<Vec<String>> {
     let mut query = Packet::new_query(RandomState::new().hash_one(name) as u16);
     query.set_flags(PacketFlag::RECURSION_DESIRED);
     query.questions.push(Question::new(
@@ -62,7 +67,8 @@ fn look_up(server: SocketAddr, name: &str, patience: Duration) -> Result<Vec<Str
         CLASS::IN.into(),
         false,
     ));
-    let answer = exchange(server, &query.build_bytes_vec()?, patience)?;
+
+    let answer = exchange(server, &query.build_bytes_vec()?, time_limit)?;
     let answer = Packet::parse(&answer)?;
     let is_answer =
         answer.id() == query.id() && matches!(answer.rcode(), RCODE::NoError | RCODE::NameError);
@@ -75,10 +81,10 @@ fn look_up(server: SocketAddr, name: &str, patience: Duration) -> Result<Vec<Str
 }
 
 /// Asks over UDP, and over TCP if the answer is too long for that.
-fn exchange(server: SocketAddr, query: &[u8], patience: Duration) -> Result<Vec<u8>> {
+fn exchange(server: SocketAddr, query: &[u8], time_limit: Duration) -> Result<Vec<u8>> {
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
     socket.connect(server)?;
-    socket.set_read_timeout(Some(patience))?;
+    socket.set_read_timeout(Some(time_limit))?;
     socket.send(query)?;
     let mut answer = vec![0; usize::from(u16::MAX)];
     let len = socket.recv(&mut answer).with_context(|| format!("{server} did not answer"))?;
@@ -86,8 +92,10 @@ fn exchange(server: SocketAddr, query: &[u8], patience: Duration) -> Result<Vec<
         answer.truncate(len);
         return Ok(answer);
     }
-    let mut stream = TcpStream::connect_timeout(&server, patience)?;
-    stream.set_read_timeout(Some(patience))?;
+
+    // Over TCP, each message is preceded by its length in two bytes.
+    let mut stream = TcpStream::connect_timeout(&server, time_limit)?;
+    stream.set_read_timeout(Some(time_limit))?;
     stream.write_all(&[&u16::try_from(query.len())?.to_be_bytes(), query].concat())?;
     let mut len = [0; 2];
     stream.read_exact(&mut len)?;

@@ -1,4 +1,5 @@
-//! Suggests the certificate files of the usual distributions. They are never used unless the user names them.
+//! Suggests the certificate files of the usual distributions. They are never used unless the user
+//! names them.
 
 use std::{
     fs,
@@ -7,8 +8,9 @@ use std::{
 
 use crate::{request::Request, suggest::Next};
 
-/// A distribution, its directory, and in it the CA and the beginning of the path of a client certificate.
-const KNOWN: [[&str; 4]; 5] = [
+/// Each row has a distribution's name, its certificate directory, and two paths in that directory:
+/// that of the CA, and the prefix of that of a client certificate.
+const DISTRIBUTIONS: [[&str; 4]; 5] = [
     ["kubeadm", "etc/kubernetes/pki/etcd", "ca.crt", "healthcheck-client"],
     ["k3s", "var/lib/rancher/k3s/server/tls/etcd", "server-ca.crt", "client"],
     ["RKE2", "var/lib/rancher/rke2/server/tls/etcd", "server-ca.crt", "client"],
@@ -16,20 +18,21 @@ const KNOWN: [[&str; 4]; 5] = [
     ["OpenShift", OPENSHIFT, "configmaps/etcd-serving-ca/ca-bundle.crt", OPENSHIFT_PEER],
 ];
 const OPENSHIFT: &str = "etc/kubernetes/static-pod-resources/etcd-certs";
-/// The name of a node follows.
+/// The prefix of OpenShift's peer certificates, which the name of a node follows.
 const OPENSHIFT_PEER: &str = "secrets/etcd-all-certs/etcd-peer-";
 
 /// A connection that failed because of TLS.
 pub struct FailedConnection<'f> {
     pub address: &'f str,
     pub used_tls: bool,
-    /// These may come from flags or from variables.
+    /// Whether a flag or a variable named a CA.
     pub has_ca: bool,
+    /// Whether flags or variables named a client certificate.
     pub has_client_certificate: bool,
 }
 
-/// Corrects the `typed` command: it adds the certificates below `root` that the user has not passed,
-/// and replaces the scheme `http`. Returns `None` if neither would change anything.
+/// Corrects the `typed` command: it adds the certificates below `root` that the user has not
+/// passed, and replaces the scheme `http`. Returns `None` if neither would change anything.
 pub fn command(root: &Path, failed: &FailedConnection<'_>, typed: Request) -> Option<Next> {
     let rest = typed.without(&["--endpoints", "--discovery-srv", "--discovery-srv-name"]);
     let mut next = Request::new("save", &rest.operands)
@@ -41,9 +44,10 @@ pub fn command(root: &Path, failed: &FailedConnection<'_>, typed: Request) -> Op
         true => !failed.has_ca || !failed.has_client_certificate,
         false => !failed.has_ca && !failed.has_client_certificate,
     };
-    for [name, dir, ca, client] in KNOWN.iter().filter(|_| may_add_files) {
+    for [name, dir, ca, client] in DISTRIBUTIONS.iter().filter(|_| may_add_files) {
         let dir = root.join(dir);
-        let Some(client) = certificate(&dir.join(client)).filter(|_| dir.join(ca).is_file()) else {
+        let Some(client) = find_certificate(&dir.join(client)).filter(|_| dir.join(ca).is_file())
+        else {
             continue;
         };
 
@@ -61,13 +65,13 @@ pub fn command(root: &Path, failed: &FailedConnection<'_>, typed: Request) -> Op
     Some(Next { message: format!("try again {}", change?), command: next.to_string() })
 }
 
-/// Finds the first certificate whose path begins with `beginning`.
-fn certificate(beginning: &Path) -> Option<PathBuf> {
-    let files = fs::read_dir(beginning.parent()?).ok()?.flatten().map(|entry| entry.path());
-    let beginning = beginning.to_str()?;
+/// Finds the first certificate whose path begins with `prefix`.
+fn find_certificate(prefix: &Path) -> Option<PathBuf> {
+    let files = fs::read_dir(prefix.parent()?).ok()?.flatten().map(|entry| entry.path());
+    let prefix = prefix.to_str()?;
     files
         .filter(|file| {
-            file.to_str().is_some_and(|path| path.starts_with(beginning) && path.ends_with(".crt"))
+            file.to_str().is_some_and(|path| path.starts_with(prefix) && path.ends_with(".crt"))
         })
         .min()
 }
@@ -99,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_files_of_each_distribution_are_found() {
-        for [name, dir, ca, client] in KNOWN {
+        for [name, dir, ca, client] in DISTRIBUTIONS {
             let root = tempfile::tempdir().unwrap();
             let suggested =
                 |failed| command(root.path(), &failed, Request::parse(["save", "a b.db"]).unwrap());

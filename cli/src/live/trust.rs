@@ -1,4 +1,5 @@
-//! TLS for one connection. It keeps what the server presented and asked for, so that a failure can be explained.
+//! TLS for one connection. It keeps what the server presented and asked for, so that a failure can
+//! be explained.
 
 use std::sync::{Arc, OnceLock};
 
@@ -22,17 +23,17 @@ use tokio_rustls::{
 use super::{certificate, endpoint::Stream, settings::Settings, traits::Traits};
 use crate::tls::{certificates, provider, signing_key};
 
-/// The certificates of one connection.
+/// The certificate verifier of one connection. It also supplies the client's certificate.
 #[derive(Debug)]
 pub struct Trust {
     /// The trusted certificates.
     pub authorities: Vec<CertificateDer<'static>>,
     /// The certificate and key of the client.
-    pub own: Option<Arc<CertifiedKey>>,
+    pub identity: Option<Arc<CertifiedKey>>,
     /// The certificate that the server presented, and those that it sent with it.
     pub presented: OnceLock<Vec<CertificateDer<'static>>>,
     /// The encoded names of the CAs that the server accepts, if it asked for a certificate.
-    pub demanded: OnceLock<Vec<Vec<u8>>>,
+    pub accepted_issuers: OnceLock<Vec<Vec<u8>>>,
     skips_verification: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -40,35 +41,36 @@ pub struct Trust {
 impl Trust {
     /// Reads the files that `settings` names. Without a CA, it trusts those of the system.
     pub fn new(settings: &Settings) -> Result<Arc<Self>> {
-        let of_system = || rustls_native_certs::load_native_certs().certs;
+        let system_authorities = || rustls_native_certs::load_native_certs().certs;
         Ok(Arc::new(Self {
             authorities: settings
                 .ca
                 .as_deref()
                 .map(certificates)
                 .transpose()?
-                .unwrap_or_else(of_system),
-            own: own(settings)?,
+                .unwrap_or_else(system_authorities),
+            identity: read_identity(settings)?,
             presented: OnceLock::new(),
-            demanded: OnceLock::new(),
+            accepted_issuers: OnceLock::new(),
             skips_verification: settings.skips_verification,
             algorithms: provider().signature_verification_algorithms,
         }))
     }
 
-    /// For a server of this machine, to which we send no secret.
-    pub fn blind(own: Option<Arc<CertifiedKey>>) -> Arc<Self> {
+    /// Accepts any server certificate. Use it only for a server that is sent no secret.
+    pub fn unverified(identity: Option<Arc<CertifiedKey>>) -> Arc<Self> {
         Arc::new(Self {
             authorities: Vec::new(),
-            own,
+            identity,
             presented: OnceLock::new(),
-            demanded: OnceLock::new(),
+            accepted_issuers: OnceLock::new(),
             skips_verification: true,
             algorithms: provider().signature_verification_algorithms,
         })
     }
 
-    /// Begins TLS on `stream`, unless `tls` is `None`. It has the name that the server's certificate must have.
+    /// Starts TLS on `stream`, unless `tls` is `None`. `tls` holds the verifier and the name that
+    /// the server's certificate must have.
     pub async fn secure(
         tls: Option<(&Arc<Self>, &str)>,
         protocol: &str,
@@ -79,6 +81,7 @@ impl Trust {
         Ok(Box::new(trust.connector(protocol)?.connect(name, stream).await?))
     }
 
+    /// Creates a connector that uses these certificates, and offers `protocol` through ALPN.
     pub fn connector(self: &Arc<Self>, protocol: &str) -> Result<TlsConnector> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
@@ -90,8 +93,9 @@ impl Trust {
     }
 }
 
-/// Reads the certificate and key of the client. rustls' own check would refuse X.509 v1, which servers accept.
-fn own(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
+/// Reads the certificate and key of the client. rustls' own check would refuse X.509 v1, which
+/// servers accept.
+fn read_identity(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
     let Some((certificate_file, key_file)) = &settings.client else { return Ok(None) };
     let chain = certificates(certificate_file)?;
     let key = signing_key(key_file, &chain)?;
@@ -101,7 +105,7 @@ fn own(settings: &Settings) -> Result<Option<Arc<CertifiedKey>>> {
         let (key, certificate) = (key_file.display(), certificate_file.display());
         bail!(
             "the key {key} does not match the certificate {certificate} ({})",
-            certificate::described(first)
+            certificate::describe(first)
         );
     }
     Ok(Some(Arc::new(CertifiedKey::new(chain, key))))
@@ -111,30 +115,33 @@ impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,
         server: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let chain = std::iter::once(server).chain(others).map(|one| one.clone().into_owned());
+        let chain =
+            std::iter::once(server).chain(intermediates).map(|der| der.clone().into_owned());
         self.presented.get_or_init(|| chain.collect());
         if self.skips_verification {
             return Ok(ServerCertVerified::assertion());
         }
+
         let parsed = ParsedCertificate::try_from(server)?;
-        // Like Go, accept a server whose own certificate is trusted. rustls refuses it if it is a CA.
+        // Like Go, accept a server whose own certificate is trusted. rustls refuses it if it is a
+        // CA.
         if !(self.authorities.contains(server) && certificate::is_current(server)) {
             let mut roots = RootCertStore::empty();
             // rustls ignores the dates and the usage of a CA; Go does not.
-            let signs = |one: &&CertificateDer<'_>| {
-                certificate::is_current(one) && Traits::of(one).may_sign
+            let can_sign = |der: &&CertificateDer<'_>| {
+                certificate::is_current(der) && Traits::of(der).may_sign
             };
-            roots.add_parsable_certificates(self.authorities.iter().filter(signs).cloned());
-            let others = &Vec::from_iter(others.iter().filter(signs).cloned());
+            roots.add_parsable_certificates(self.authorities.iter().filter(can_sign).cloned());
+            let intermediates = &Vec::from_iter(intermediates.iter().filter(can_sign).cloned());
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &roots,
-                others,
+                intermediates,
                 now,
                 self.algorithms.all,
             )?;
@@ -166,7 +173,8 @@ impl ServerCertVerifier for Trust {
 }
 
 impl Trust {
-    /// A signature by an unverified certificate proves nothing, so it need not be one that rustls can check.
+    /// Returns `verified`, or accepts the signature if verification is skipped. A signature by an
+    /// unverified certificate proves nothing, so it need not be one that rustls can check.
     fn unless_skipped(
         &self,
         verified: Result<HandshakeSignatureValid, Error>,
@@ -177,11 +185,11 @@ impl Trust {
 
 impl ResolvesClientCert for Trust {
     fn resolve(&self, accepted: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.demanded.get_or_init(|| accepted.iter().map(|name| name.to_vec()).collect());
-        self.own.clone()
+        self.accepted_issuers.get_or_init(|| accepted.iter().map(|name| name.to_vec()).collect());
+        self.identity.clone()
     }
 
     fn has_certs(&self) -> bool {
-        self.own.is_some()
+        self.identity.is_some()
     }
 }
