@@ -17,13 +17,16 @@ use crate::args::ProgressKind;
 use crate::output;
 
 /// Work that takes less time than this shows no bar.
-const PATIENCE: Duration = Duration::from_millis(500);
+const BAR_DELAY: Duration = Duration::from_millis(500);
 /// Minimum time between two updates of the bar, or two lines of JSON.
-const TICK: Duration = Duration::from_millis(200);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 /// From this size on, an unoptimised build is noticeably slow. A new WAL segment is smaller.
 const LARGE_INPUT_BYTES: u64 = 100_000_000;
+/// Keeps the estimate of the remaining time within the range of a `Duration`.
+const MAX_SECONDS_LEFT: f64 = 1e9;
 
-/// Whether SIGINT or SIGTERM has arrived. The answer is printed after the [`Ui`] is gone.
+/// Whether SIGINT or SIGTERM has arrived. This is global because the answer is printed after the
+/// [`Ui`] is dropped.
 static HAS_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Whether SIGINT or SIGTERM has arrived.
@@ -47,23 +50,27 @@ pub struct Ui {
     /// Whether a large input should still cause the note about an optimised build.
     suggests_install: AtomicBool,
     started: Instant,
+    /// Whether a signal has cancelled the work.
     interrupt: Arc<AtomicBool>,
-    /// The same for object stores, which `serve` and `archive` still need after the signal that ends them.
+    /// Like `interrupt`, for requests to object stores, which `serve` and `archive` still need
+    /// after the signal that ends them.
     stops_transfers: Arc<AtomicBool>,
     /// Bytes done in the current stage.
     done: AtomicU64,
     /// Time of the next update, in milliseconds since the start.
-    next_ms: AtomicU64,
-    shown: Mutex<Shown>,
+    next_update_ms: AtomicU64,
+    reporter: Mutex<Reporter>,
 }
 
-struct Shown {
-    how: How,
+/// The current stage, and where its progress is reported.
+struct Reporter {
+    output: Output,
     stage: Option<Stage>,
 }
 
-enum How {
+enum Output {
     Nothing,
+    /// A bar on the terminal, which is `None` while it is not shown.
     Bar(Option<ProgressBar>),
     Json(Box<dyn Write + Send>),
 }
@@ -92,19 +99,19 @@ struct Event {
 impl Ui {
     /// Creates the progress output for `mode`. `quiet` takes precedence.
     pub fn new(mode: ProgressKind, quiet: bool) -> Self {
-        let how = match mode {
-            _ if quiet => How::Nothing,
-            ProgressKind::None => How::Nothing,
-            ProgressKind::Json => How::Json(Box::new(io::stderr())),
-            ProgressKind::Auto if io::stderr().is_terminal() => How::Bar(None),
-            ProgressKind::Auto => How::Nothing,
+        let output = match mode {
+            _ if quiet => Output::Nothing,
+            ProgressKind::None => Output::Nothing,
+            ProgressKind::Json => Output::Json(Box::new(io::stderr())),
+            ProgressKind::Auto if io::stderr().is_terminal() => Output::Bar(None),
+            ProgressKind::Auto => Output::Nothing,
         };
-        Self::showing(how, quiet)
+        Self::with_output(output, quiet)
     }
 
-    fn showing(how: How, quiet: bool) -> Self {
+    fn with_output(output: Output, quiet: bool) -> Self {
         let is_unoptimised = env!("BUILD_OPT_LEVEL") == "0";
-        let is_on_terminal = matches!(how, How::Bar(_));
+        let is_on_terminal = matches!(output, Output::Bar(_));
         Self {
             quiet: quiet.into(),
             suggests_install: AtomicBool::new(is_unoptimised && is_on_terminal),
@@ -112,13 +119,13 @@ impl Ui {
             interrupt: Arc::default(),
             stops_transfers: Arc::default(),
             done: AtomicU64::new(0),
-            next_ms: AtomicU64::new(0),
-            shown: Mutex::new(Shown { how, stage: None }),
+            next_update_ms: AtomicU64::new(0),
+            reporter: Mutex::new(Reporter { output, stage: None }),
         }
     }
 
-    /// Handles SIGINT and SIGTERM. The first signal cancels the work, so that it can remove unfinished files; the
-    /// second one ends the process immediately.
+    /// Handles SIGINT and SIGTERM. The first signal cancels the work, so that it can remove
+    /// unfinished files; the second one ends the process immediately.
     ///
     /// # Errors
     /// If the system cannot install the handlers.
@@ -136,7 +143,7 @@ impl Ui {
         Ok(())
     }
 
-    /// The flag that a signal sets to end the requests to object stores.
+    /// Returns the flag that a signal sets to cancel the requests to object stores.
     #[cfg(feature = "stores")]
     pub fn stop_of_transfers(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.stops_transfers)
@@ -170,10 +177,10 @@ impl Ui {
             return;
         }
         let lines = output::error_line(&output::visible(sentence.as_bytes()));
-        let say = || output::notice(&lines);
-        match &self.lock().how {
-            How::Bar(Some(bar)) => bar.suspend(say),
-            _ => say(),
+        let print = || output::notice(&lines);
+        match &self.lock().output {
+            Output::Bar(Some(bar)) => bar.suspend(print),
+            _ => print(),
         }
     }
 
@@ -188,8 +195,8 @@ impl Ui {
         self.lock().end_stage(self.done.load(Ordering::Relaxed));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shown> {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Reporter> {
+        self.reporter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn elapsed_ms(&self) -> u64 {
@@ -205,42 +212,49 @@ impl Progress for Ui {
             self.note("note: to install the fast one, run: cargo install --locked --path cli");
         }
 
-        let mut shown = self.lock();
+        let mut reporter = self.lock();
         self.done.store(0, Ordering::Relaxed);
-        shown.complete_stage();
-        if matches!(shown.how, How::Nothing) {
+        reporter.complete_stage();
+        if matches!(reporter.output, Output::Nothing) {
             return;
         }
-        shown.stage = Some(Stage { name: stage, total: total_bytes, started: Instant::now() });
-        shown.emit("begin", 0);
-        self.next_ms
-            .store(self.elapsed_ms().saturating_add(TICK.as_millis() as u64), Ordering::Relaxed);
+        reporter.stage = Some(Stage { name: stage, total: total_bytes, started: Instant::now() });
+        reporter.emit("begin", 0);
+        self.next_update_ms.store(
+            self.elapsed_ms().saturating_add(UPDATE_INTERVAL.as_millis() as u64),
+            Ordering::Relaxed,
+        );
     }
 
     fn advance(&self, bytes: u64) {
         let done = self.done.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        let (now, next) = (self.elapsed_ms(), self.next_ms.load(Ordering::Relaxed));
+        let (now, next) = (self.elapsed_ms(), self.next_update_ms.load(Ordering::Relaxed));
         if now < next {
             return;
         }
-        // If several threads come at the same time, one of them updates the output and the others continue to work.
-        let later = now.saturating_add(TICK.as_millis() as u64);
-        if self.next_ms.compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+
+        // If several threads come at the same time, one of them updates the output and the others
+        // continue to work.
+        let later = now.saturating_add(UPDATE_INTERVAL.as_millis() as u64);
+        if self
+            .next_update_ms
+            .compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed)
+            .is_ok()
         {
-            let mut shown = self.lock();
-            if self.started.elapsed() >= PATIENCE {
-                shown.show_bar();
+            let mut reporter = self.lock();
+            if self.started.elapsed() >= BAR_DELAY {
+                reporter.show_bar();
             }
-            shown.emit("progress", done);
+            reporter.emit("progress", done);
         }
     }
 
     fn remains(&self, path: &Path) {
-        let remove = ["rm".as_ref(), "-r".as_ref(), "--".as_ref(), path.as_os_str()];
+        let remove_command = ["rm".as_ref(), "-r".as_ref(), "--".as_ref(), path.as_os_str()];
         self.note(&format!(
             "warning: an earlier run was killed and left {} behind; remove it with: {}",
             path.display(),
-            shell::line(remove)
+            shell::line(remove_command)
         ));
     }
 
@@ -255,43 +269,54 @@ impl Drop for Ui {
     }
 }
 
-impl Shown {
+impl Reporter {
+    /// Creates the bar for the current stage, if a bar is wanted and not shown yet.
     fn show_bar(&mut self) {
-        let (How::Bar(bar @ None), Some(stage)) = (&mut self.how, &self.stage) else { return };
-        // Compute rate and remaining time from the start of the stage. indicatif starts when the bar appears, and
-        // would treat all earlier work as instantaneous.
-        let began = stage.started;
+        let (Output::Bar(bar @ None), Some(stage)) = (&mut self.output, &self.stage) else {
+            return;
+        };
+        // Compute rate and remaining time from the start of the stage. indicatif starts when the
+        // bar appears, and would treat all earlier work as instantaneous.
+        let started = stage.started;
         let style = ProgressStyle::with_template(
             "{msg} {wide_bar} {decimal_bytes}/{decimal_total_bytes} {rate} {left} left",
         )
         .expect("the template is a constant")
         .with_key("rate", move |state: &ProgressState, out: &mut dyn fmt::Write| {
-            let _ = write!(out, "{}/s", output::size(rate(state.pos(), began) as u64));
+            let _ = write!(out, "{}/s", output::size(rate(state.pos(), started) as u64));
         })
         .with_key("left", move |state: &ProgressState, out: &mut dyn fmt::Write| {
-            let _ = match seconds_left(state.pos(), state.len().unwrap_or(0), began) {
+            let _ = match seconds_left(state.pos(), state.len().unwrap_or(0), started) {
                 Some(seconds) => {
-                    write!(out, "{}", FormattedDuration(Duration::from_secs_f64(seconds.min(1e9))))
+                    write!(
+                        out,
+                        "{}",
+                        FormattedDuration(Duration::from_secs_f64(seconds.min(MAX_SECONDS_LEFT)))
+                    )
                 }
                 None => out.write_str("?"),
             };
         });
-        let new = ProgressBar::with_draw_target(Some(stage.total), ProgressDrawTarget::stderr())
-            .with_style(style)
-            .with_message(stage.name);
+
+        let new_bar =
+            ProgressBar::with_draw_target(Some(stage.total), ProgressDrawTarget::stderr())
+                .with_style(style)
+                .with_message(stage.name);
         // Keeps the bar moving while a slow disk returns nothing.
-        new.enable_steady_tick(TICK);
-        *bar = Some(new);
+        new_bar.enable_steady_tick(UPDATE_INTERVAL);
+        *bar = Some(new_bar);
     }
 
+    /// Reports that `done` bytes of the current stage are done, by moving the bar or writing a line
+    /// of JSON.
     fn emit(&mut self, event: &'static str, done: u64) {
         let Some(stage) = &self.stage else { return };
         // The total is only a maximum or an estimate.
         let done = done.min(stage.total);
-        match &mut self.how {
-            How::Nothing | How::Bar(None) => {}
-            How::Bar(Some(bar)) => bar.set_position(done),
-            How::Json(out) => {
+        match &mut self.output {
+            Output::Nothing | Output::Bar(None) => {}
+            Output::Bar(Some(bar)) => bar.set_position(done),
+            Output::Json(out) => {
                 let line = serde_json::to_string(&Event::new(event, stage, done));
                 // If stderr is closed, the work continues.
                 let _ = writeln!(out, "{}", line.expect("an event has no failing serializer"));
@@ -308,7 +333,7 @@ impl Shown {
     fn end_stage(&mut self, done: u64) {
         self.emit("end", done);
         self.stage = None;
-        if let How::Bar(bar) = &mut self.how
+        if let Output::Bar(bar) = &mut self.output
             && let Some(bar) = bar.take()
         {
             bar.finish_and_clear();
@@ -331,15 +356,15 @@ impl Event {
     }
 }
 
-/// Returns the rate in bytes per second since `began`.
-fn rate(done: u64, began: Instant) -> f64 {
-    let seconds = began.elapsed().as_secs_f64();
+/// Returns the rate in bytes per second since `started`.
+fn rate(done: u64, started: Instant) -> f64 {
+    let seconds = started.elapsed().as_secs_f64();
     if seconds > 0.0 { done as f64 / seconds } else { 0.0 }
 }
 
 /// Estimates the remaining time from the rate so far. Returns `None` if nothing is done yet.
-fn seconds_left(done: u64, total: u64, began: Instant) -> Option<f64> {
-    let rate = rate(done, began);
+fn seconds_left(done: u64, total: u64, started: Instant) -> Option<f64> {
+    let rate = rate(done, started);
     (rate > 0.0).then(|| total.saturating_sub(done) as f64 / rate)
 }
 
@@ -369,7 +394,7 @@ mod tests {
     #[test]
     fn json_progress_frames_each_stage_and_counts_what_all_threads_did() {
         let written = Written::default();
-        let ui = Ui::showing(How::Json(Box::new(written.clone())), false);
+        let ui = Ui::with_output(Output::Json(Box::new(written.clone())), false);
         ui.begin("pages", 1000);
         std::thread::scope(|scope| {
             for _ in 0..10 {
@@ -409,7 +434,7 @@ mod tests {
             [(700, true, 1000), (700, false, 700), (1300, false, 1000)]
         {
             let written = Written::default();
-            let ui = Ui::showing(How::Json(Box::new(written.clone())), false);
+            let ui = Ui::with_output(Output::Json(Box::new(written.clone())), false);
             ui.begin("pages", 1000);
             ui.advance(advanced);
             if complete {
@@ -426,9 +451,9 @@ mod tests {
     #[test]
     fn json_progress_comes_while_work_goes_on_but_not_for_every_byte() {
         let written = Written::default();
-        let ui = Ui::showing(How::Json(Box::new(written.clone())), false);
+        let ui = Ui::with_output(Output::Json(Box::new(written.clone())), false);
         ui.begin("pages", 1 << 40);
-        let until = Instant::now() + 3 * TICK;
+        let until = Instant::now() + 3 * UPDATE_INTERVAL;
         while Instant::now() < until {
             ui.advance(1);
         }
@@ -439,13 +464,13 @@ mod tests {
     #[test]
     fn quiet_wins_over_every_way_to_show_progress() {
         for mode in [ProgressKind::Auto, ProgressKind::Json, ProgressKind::None] {
-            assert!(matches!(Ui::new(mode, true).lock().how, How::Nothing));
+            assert!(matches!(Ui::new(mode, true).lock().output, Output::Nothing));
         }
     }
 
     #[test]
     fn the_first_signal_is_a_wish_to_stop() {
-        let ui = Ui::showing(How::Nothing, true);
+        let ui = Ui::with_output(Output::Nothing, true);
         ui.catch_signals().unwrap();
         assert!(!ui.interrupted());
         signal_hook::low_level::raise(SIGTERM).unwrap();

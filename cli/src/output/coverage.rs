@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 use super::{Message, interval, is_verbose};
 
 /// The maximum number of gaps in one sentence. JSON has all of them.
-const NAMED_GAPS: usize = 5;
+const MAX_LISTED_GAPS: usize = 5;
 
 /// Describes the covered range, and the gaps that every compacted history has.
 pub fn covered_range(coverage: &HistoryCoverage) -> Vec<Message> {
@@ -50,11 +50,11 @@ pub fn covered_range(coverage: &HistoryCoverage) -> Vec<Message> {
         sentence += ". Older changes were compacted, except for the last one of each remaining key";
     }
 
-    let unnamed = places(coverage, GapCause::UnnamedKeys, entries_of_gap);
+    let unnamed = list_gaps(coverage, GapCause::UnnamedKeys, entries_of_gap);
     let unnamed = unnamed.map(|places| {
         format!("the files do not name all keys that may have been deleted by {places}")
     });
-    let uncommitted = places(coverage, GapCause::Uncommitted, entries_of_gap);
+    let uncommitted = list_gaps(coverage, GapCause::Uncommitted, entries_of_gap);
     let uncommitted = uncommitted
         .map(|places| format!("the files do not show whether the cluster committed {places}"));
     [sentence].into_iter().chain(unnamed).chain(uncommitted).map(Message::note).collect()
@@ -68,7 +68,7 @@ pub fn unexpected_gaps(coverage: &HistoryCoverage) -> Vec<Message> {
         (GapCause::LostRecords, "the db is damaged"),
     ];
     let warnings = reasons.into_iter().filter_map(|(cause, reason)| {
-        let places = places(coverage, cause, place)?;
+        let places = list_gaps(coverage, cause, describe_gap)?;
         Some(Message::warning(format!(
             "changes in {places} may be missing, because {reason}. Another member may still have them"
         )))
@@ -80,13 +80,16 @@ fn has_gap(coverage: &HistoryCoverage, cause: GapCause) -> bool {
     coverage.gaps.iter().any(|gap| gap.cause == cause)
 }
 
-fn places(
+/// Lists the gaps with this `cause`, or returns `None` if `describe` describes none. Gaps beyond
+/// [`MAX_LISTED_GAPS`] are only counted; of too many gaps from lost records, the largest are
+/// listed.
+fn list_gaps(
     coverage: &HistoryCoverage,
     cause: GapCause,
     describe: fn(&HistoryGap) -> Option<String>,
 ) -> Option<String> {
     let mut gaps = Vec::from_iter(coverage.gaps.iter().filter(|gap| gap.cause == cause));
-    if gaps.len() > NAMED_GAPS && cause == GapCause::LostRecords {
+    if gaps.len() > MAX_LISTED_GAPS && cause == GapCause::LostRecords {
         gaps.sort_by_key(|gap| {
             Reverse(
                 gap.first_revision.zip(gap.last_revision).map(|(first, last)| last.abs_diff(first)),
@@ -94,17 +97,18 @@ fn places(
         });
     }
 
-    let mut all = gaps.into_iter().filter_map(describe);
-    let named = Vec::from_iter(all.by_ref().take(NAMED_GAPS)).join(", ");
-    match all.count() as u64 {
-        _ if named.is_empty() => None,
-        0 => Some(named),
-        more => Some(format!("{named} and {}", counted(more, "other", "others"))),
+    let mut descriptions = gaps.into_iter().filter_map(describe);
+    let listed = Vec::from_iter(descriptions.by_ref().take(MAX_LISTED_GAPS)).join(", ");
+    match descriptions.count() as u64 {
+        _ if listed.is_empty() => None,
+        0 => Some(listed),
+        more => Some(format!("{listed} and {}", counted(more, "other", "others"))),
     }
 }
 
-/// Returns `None` for a gap without limits, which the findings of a salvage describe.
-fn place(gap: &HistoryGap) -> Option<String> {
+/// Formats the WAL entries and revisions of a gap. Returns `None` for a gap without bounds, which
+/// the findings of a salvage describe.
+fn describe_gap(gap: &HistoryGap) -> Option<String> {
     let revisions = revisions(gap.first_revision, gap.last_revision);
     match (entries_of_gap(gap), revisions) {
         (Some(entries), Some(revisions)) => Some(format!("{entries} (among {revisions})")),
@@ -124,17 +128,18 @@ fn revisions(first: Option<i64>, last: Option<i64>) -> Option<String> {
     range("revision", "revisions", first, last)
 }
 
+/// Formats a range such as "revisions 3 to 7", of which either end may be unknown.
 fn range<N: Display + PartialEq>(
-    one: &str,
-    many: &str,
+    singular: &str,
+    plural: &str,
     first: Option<N>,
     last: Option<N>,
 ) -> Option<String> {
     Some(match (first, last) {
-        (Some(first), Some(last)) if first == last => format!("{one} {first}"),
-        (Some(first), Some(last)) => format!("{many} {first} to {last}"),
-        (Some(first), None) => format!("{many} {first} and later"),
-        (None, Some(last)) => format!("{many} up to {last}"),
+        (Some(first), Some(last)) if first == last => format!("{singular} {first}"),
+        (Some(first), Some(last)) => format!("{plural} {first} to {last}"),
+        (Some(first), None) => format!("{plural} {first} and later"),
+        (None, Some(last)) => format!("{plural} up to {last}"),
         (None, None) => return None,
     })
 }

@@ -13,14 +13,17 @@ use etcdsnap_engine::finding::{self, Cause, Code, Finding, Place, Severity, coun
 use super::{LISTED, Message, escape, is_verbose};
 use crate::hint;
 
-/// Whether a finding was printed with its code. This is global because many functions print findings.
-static WITH_CODE: AtomicBool = AtomicBool::new(false);
-/// Codes of findings that were printed without them, because the output has another program's format.
-static UNNAMED: Mutex<BTreeSet<Code>> = Mutex::new(BTreeSet::new());
+/// Whether a finding was printed with its code. This is global because many functions print
+/// findings.
+static HAS_PRINTED_CODE: AtomicBool = AtomicBool::new(false);
+/// The codes of findings that were printed without their code, because the output has another
+/// program's format.
+static OMITTED_CODES: Mutex<BTreeSet<Code>> = Mutex::new(BTreeSet::new());
 
-/// Formats a finding's message for people: adds the flags that help, and the code for `etcdsnap explain`.
+/// Formats a finding's message for people: adds the flags that help, and the code for
+/// `etcdsnap explain`.
 pub fn with_hints_and_code(message: &str, code: Code) -> String {
-    WITH_CODE.store(true, Ordering::Relaxed);
+    HAS_PRINTED_CODE.store(true, Ordering::Relaxed);
     let ways = match hint::ways(code) {
         [] => String::new(),
         ways => format!(" ({})", ways.join(", ")),
@@ -28,22 +31,23 @@ pub fn with_hints_and_code(message: &str, code: Code) -> String {
     format!("{}{ways} [{code}]", escape(message))
 }
 
-/// Remembers the codes of findings that were printed without them.
+/// Remembers the codes of findings that were printed without their code, for [`explanation`].
 pub fn unnamed(codes: impl Iterator<Item = Code>) {
-    UNNAMED.lock().unwrap_or_else(PoisonError::into_inner).extend(codes);
+    OMITTED_CODES.lock().unwrap_or_else(PoisonError::into_inner).extend(codes);
 }
 
-/// Returns how to look up the codes that were printed, or `None` if there were none.
+/// Returns a line that says how to look up the codes of the printed findings, or `None` if there
+/// were none. If the codes were printed with their findings, only `--verbose` gets this line.
 pub fn explanation() -> Option<String> {
-    let unnamed = UNNAMED.lock().unwrap_or_else(PoisonError::into_inner);
-    if !unnamed.is_empty() {
-        let codes: Vec<&str> = unnamed.iter().map(|code| code.as_str()).collect();
+    let omitted = OMITTED_CODES.lock().unwrap_or_else(PoisonError::into_inner);
+    if !omitted.is_empty() {
+        let codes: Vec<&str> = omitted.iter().map(|code| code.as_str()).collect();
         return Some(format!(
             "finding codes: {}; run `etcdsnap explain CODE` for details",
             codes.join(", ")
         ));
     }
-    (WITH_CODE.load(Ordering::Relaxed) && is_verbose())
+    (HAS_PRINTED_CODE.load(Ordering::Relaxed) && is_verbose())
         .then(|| "To learn what a [code] means, run `etcdsnap explain CODE`.".to_owned())
 }
 
@@ -52,7 +56,8 @@ pub fn finding(finding: &Finding) -> String {
     finding_message(finding).line(None)
 }
 
-/// Describes a finding, with its severity as the label. Omits the place if the message already contains it.
+/// Describes a finding, with its severity as the label. Omits the place if the message already
+/// contains it.
 pub fn finding_message(finding: &Finding) -> Message {
     let message = plain_message(finding);
     let mut text = with_hints_and_code(&message, finding.code);
@@ -74,47 +79,50 @@ pub fn plain_message(finding: &Finding) -> String {
     }
 }
 
+/// Whether `message` already names `place`, in our notation or in bbolt's.
 fn has_place(message: &str, place: &Place) -> bool {
     // The number must end there: a message about page 11 does not contain page 1.
-    let has = |wanted: String| {
-        message.match_indices(&wanted).any(|(at, found)| {
-            let rest = message.get(at.saturating_add(found.len())..).unwrap_or_default();
+    let mentions = |wanted: String| {
+        message.match_indices(&wanted).any(|(start, found)| {
+            let rest = message.get(start.saturating_add(found.len())..).unwrap_or_default();
             !rest.starts_with(|next: char| next.is_ascii_digit())
         })
     };
     match place {
         Place::File => true,
-        Place::Page(_) | Place::Offset(_) | Place::Record { .. } => has(place.to_string()),
+        Place::Page(_) | Place::Offset(_) | Place::Record { .. } => mentions(place.to_string()),
         Place::Element { page, index } => {
-            has(place.to_string()) || has(format!("page({page})")) && has(format!("key[{index}]"))
+            mentions(place.to_string())
+                || mentions(format!("page({page})")) && mentions(format!("key[{index}]"))
         }
-        Place::Revision { main, sub } => has(format!("{main}/{sub}")),
+        Place::Revision { main, sub } => mentions(format!("{main}/{sub}")),
     }
 }
 
 /// Maximum number of causes of one kind to print. JSON has all of them.
-const SHOWN: usize = 10;
+const MAX_CAUSES_PER_KIND: usize = 10;
 
 /// Formats sorted findings: one line for each cause, followed by the number of its consequences.
 pub fn findings(findings: &[Finding]) -> Vec<String> {
     let causes = finding::causes(findings);
-    let mut alike: BTreeMap<_, usize> = BTreeMap::new();
+    let mut totals: BTreeMap<_, usize> = BTreeMap::new();
     for cause in &causes {
-        *alike.entry((cause.finding.severity, cause.finding.code)).or_default() += 1;
+        *totals.entry((cause.finding.severity, cause.finding.code)).or_default() += 1;
     }
+
     let mut lines = Vec::new();
-    let mut shown: BTreeMap<_, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for cause in &causes {
         let kind = (cause.finding.severity, cause.finding.code);
-        let before = shown.entry(kind).or_default();
-        *before += 1;
-        if *before > SHOWN {
+        let count = counts.entry(kind).or_default();
+        *count += 1;
+        if *count > MAX_CAUSES_PER_KIND {
             continue;
         }
         lines.push(finding(cause.finding));
-        lines.extend(consequences(cause));
-        let more = alike.get(&kind).map_or(0, |all| all.saturating_sub(SHOWN));
-        if *before == SHOWN && more > 0 {
+        lines.extend(consequences_line(cause));
+        let more = totals.get(&kind).map_or(0, |total| total.saturating_sub(MAX_CAUSES_PER_KIND));
+        if *count == MAX_CAUSES_PER_KIND && more > 0 {
             lines.push(format!("  {more} more like this; use -w json to list all findings"));
         }
     }
@@ -125,7 +133,7 @@ pub fn findings(findings: &[Finding]) -> Vec<String> {
 /// few kinds of damage, because one fault often shows in many ways. Also returns a sentence about
 /// the others. With `--verbose`, all findings are chosen.
 pub fn main_findings(findings: &[Finding]) -> (Vec<&Finding>, Option<String>) {
-    const KINDS_OF_DAMAGE: usize = 2;
+    const MAX_DAMAGE_KINDS: usize = 2;
 
     if is_verbose() {
         return (findings.iter().collect(), None);
@@ -136,12 +144,12 @@ pub fn main_findings(findings: &[Finding]) -> (Vec<&Finding>, Option<String>) {
     for Cause { finding, consequences, .. } in finding::causes(findings) {
         let is_alike = |it: &&&Finding| (it.severity, it.code) == (finding.severity, finding.code);
         // Warnings of one kind can say different things, such as what an alarm will cause.
-        let most_alike = if finding.severity == Severity::Warning { LISTED } else { 1 };
-        let is_repeated = chosen.iter().filter(is_alike).count() == most_alike;
+        let max_alike = if finding.severity == Severity::Warning { LISTED } else { 1 };
+        let is_repeated = chosen.iter().filter(is_alike).count() == max_alike;
         let damage_count = chosen.iter().filter(|it| it.severity == Severity::Damage).count();
         match finding.severity {
             Severity::Note => {}
-            Severity::Damage if damage_count == KINDS_OF_DAMAGE => others.push(finding.code),
+            Severity::Damage if damage_count == MAX_DAMAGE_KINDS => others.push(finding.code),
             _ if is_repeated => others.push(finding.code),
             _ => chosen.push(finding),
         }
@@ -164,7 +172,7 @@ pub fn merged_findings<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> V
             (last.severity, last.code) == (finding.severity, finding.code) && !is_verbose()
         };
         if let Some(last) = merged.last_mut().filter(is_same_kind)
-            && let Some(rest) = after_common_lead(&last.message, &finding.message)
+            && let Some(rest) = after_common_prefix(&last.message, &finding.message)
         {
             last.message += &format!("; {rest}");
         } else {
@@ -174,12 +182,13 @@ pub fn merged_findings<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> V
     merged
 }
 
-fn after_common_lead<'t>(first: &str, second: &'t str) -> Option<&'t str> {
-    let (lead, rest) = second.split_once(": ")?;
-    first.strip_prefix(lead)?.starts_with(": ").then_some(rest)
+/// Returns what follows the first colon of `second`, if `first` has the same words before a colon.
+fn after_common_prefix<'t>(first: &str, second: &'t str) -> Option<&'t str> {
+    let (prefix, rest) = second.split_once(": ")?;
+    first.strip_prefix(prefix)?.starts_with(": ").then_some(rest)
 }
 
-fn consequences(cause: &Cause<'_>) -> Option<String> {
+fn consequences_line(cause: &Cause<'_>) -> Option<String> {
     let follow = match cause.consequences.len() {
         0 => return None,
         1 => "1 further finding follows".to_owned(),

@@ -1,13 +1,14 @@
-//! The last check of an answer before it reaches a terminal.
+//! Escapes dangerous characters in an answer just before it reaches a terminal.
 //!
-//! JSON and YAML escape the control characters of ASCII, but not DEL, the C1 controls or direction marks. This writer replaces
-//! those with the `\uXXXX` of JSON, so a document keeps its meaning. It leaves colours and line breaks alone.
+//! JSON and YAML escape the control characters of ASCII, but not DEL, the C1 controls or direction
+//! marks. This writer replaces those with the `\uXXXX` of JSON, so a document keeps its meaning. It
+//! leaves colours and line breaks alone.
 
 use std::io::{self, Write};
 
 use super::visible;
 
-/// Escapes what it is given, line by line. The caller must flush it.
+/// A writer that escapes its input line by line. The caller must flush it.
 pub struct Guarded<W> {
     out: W,
     /// The beginning of a line, which may end within a character.
@@ -20,14 +21,15 @@ impl<W: Write> Guarded<W> {
         Self { out, pending: Vec::new() }
     }
 
+    /// Escapes and writes the pending bytes, including those that are not valid UTF-8.
     fn write_pending(&mut self) -> io::Result<()> {
         let mut text = String::new();
         for chunk in self.pending.utf8_chunks() {
-            for letter in chunk.valid().chars() {
-                if is_safe(letter) {
-                    text.push(letter);
+            for character in chunk.valid().chars() {
+                if is_safe(character) {
+                    text.push(character);
                 } else {
-                    for unit in letter.encode_utf16(&mut [0; 2]) {
+                    for unit in character.encode_utf16(&mut [0; 2]) {
                         text += &format!("\\u{unit:04x}");
                     }
                 }
@@ -39,8 +41,11 @@ impl<W: Write> Guarded<W> {
     }
 }
 
-fn is_safe(letter: char) -> bool {
-    letter < '\x7f' || visible(letter.encode_utf8(&mut [0; 4]).as_bytes()).starts_with(letter)
+/// Whether `character` is passed on unchanged: it is ASCII other than DEL, or [`visible`] does not
+/// escape it.
+fn is_safe(character: char) -> bool {
+    character < '\x7f'
+        || visible(character.encode_utf8(&mut [0; 4]).as_bytes()).starts_with(character)
 }
 
 impl<W: Write> Write for Guarded<W> {

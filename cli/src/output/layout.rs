@@ -1,5 +1,5 @@
-//! The order of every answer that judges: the verdict, the causes, the notices, the details, and
-//! the next step.
+//! Lays out answers that give a verdict. Their order is always the verdict, the causes, the
+//! notices, the details, and the next step.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,14 +16,16 @@ const SCREEN_ROWS: usize = 24;
 /// The number of names or lines that a list has without `--verbose`.
 pub const LISTED: usize = 3;
 
-/// Whether `--verbose` was passed. This is global because nearly every function that prints needs it.
+/// Whether `--verbose` was passed. This is global because nearly every function that prints needs
+/// it.
 static VERBOSE: AtomicBool = AtomicBool::new(false);
 
 pub fn set_verbose(is_verbose: bool) {
     VERBOSE.store(is_verbose, Ordering::Relaxed);
 }
 
-/// Whether to print alternatives, counters that are zero, and notes that need no action. Warnings are printed in any case.
+/// Whether to print alternatives, counters that are zero, and notes that need no action. Warnings
+/// are printed in any case.
 pub fn is_verbose() -> bool {
     VERBOSE.load(Ordering::Relaxed)
 }
@@ -43,7 +45,7 @@ impl Verdict {
     }
 }
 
-/// An answer that judges its inputs. Each text consists of whole lines.
+/// An answer that gives a verdict on its inputs. Each text consists of whole lines.
 #[derive(Default)]
 pub struct Judgement {
     pub verdict: Verdict,
@@ -60,7 +62,7 @@ impl Judgement {
         let rows = held_rows()
             + [&head, &details, &next].map(|it| it.lines().count()).iter().sum::<usize>();
 
-        // The verdict has scrolled away by the end of a long answer.
+        // The verdict has scrolled away by the end of a long answer, so its title is repeated.
         let title = verdict.title;
         let tail = match next.lines().count() {
             _ if rows <= SCREEN_ROWS || title.is_empty() => next,
@@ -77,7 +79,7 @@ pub fn verdict_line(verdict: &str, tone: Tone, summary: &str) -> String {
     hanging(&format!("{}: {summary}", coloured(verdict, tone)))
 }
 
-/// Wraps `text`, and indents only its further lines.
+/// Wraps `text` with a hanging indent: all lines but the first are indented.
 pub fn hanging(text: &str) -> String {
     const INDENT: &str = "  ";
     wrapped(INDENT, text).split_off(INDENT.len())
@@ -86,8 +88,8 @@ pub fn hanging(text: &str) -> String {
 /// Joins `names`. Without `--verbose`, only the first are listed, with the number of the others.
 pub fn name_list(names: &[String]) -> String {
     match names.split_at_checked(LISTED) {
-        Some((first, rest)) if !rest.is_empty() && !is_verbose() => {
-            format!("{} and {} more", first.join(", "), rest.len())
+        Some((listed, rest)) if !rest.is_empty() && !is_verbose() => {
+            format!("{} and {} more", listed.join(", "), rest.len())
         }
         _ => names.join(", "),
     }
@@ -95,11 +97,11 @@ pub fn name_list(names: &[String]) -> String {
 
 /// Formats two alternatives as a table. Each row has a label, and a text for each alternative.
 pub fn side_by_side(rows: &[(&str, [String; 2])]) -> String {
-    const WIDEST: usize = 100;
+    const MAX_WIDTH: usize = 100;
     const GAP: usize = 2;
 
     let label_width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or_default() + GAP;
-    let total_width = columns().map_or(WIDEST, |columns| columns.min(WIDEST));
+    let total_width = columns().map_or(MAX_WIDTH, |columns| columns.min(MAX_WIDTH));
     let cell_width = total_width.saturating_sub(label_width + GAP) / 2;
 
     let mut text = String::new();
@@ -134,56 +136,58 @@ pub fn next_line(command: &str) -> String {
 }
 
 /// Like [`command_line`], for standard error.
-pub fn error_command_line(first: &str, command: &str) -> String {
-    command_within(first, command, error_columns())
+pub fn error_command_line(prefix: &str, command: &str) -> String {
+    command_within(prefix, command, error_columns())
 }
 
-/// Formats a shell command after `first`. On a terminal, a long command continues on further lines, with a backslash, so that it can
-/// still be pasted. In a pipe, it stays on one line.
-pub fn command_line(first: &str, command: &str) -> String {
-    command_within(first, command, columns())
+/// Formats a shell command after `prefix`. On a terminal, a long command continues on further
+/// lines, with a backslash, so that it can still be pasted. In a pipe, it stays on one line.
+pub fn command_line(prefix: &str, command: &str) -> String {
+    command_within(prefix, command, columns())
 }
 
 /// Like [`command_line`], for a terminal with this number of `columns`.
-pub(super) fn command_within(first: &str, command: &str, columns: Option<usize>) -> String {
+pub(super) fn command_within(prefix: &str, command: &str, columns: Option<usize>) -> String {
     let Some(columns) =
-        columns.filter(|columns| display_width(first) + display_width(command) > *columns)
+        columns.filter(|columns| display_width(prefix) + display_width(command) > *columns)
     else {
-        return format!("{first}{command}\n");
+        return format!("{prefix}{command}\n");
     };
-    let indent = " ".repeat((display_width(first) + 2).min(columns / 4));
-    let mut lines = first.to_owned();
-    let mut used = display_width(first);
-    for (number, part) in split_before_flags(command).into_iter().enumerate() {
-        if number > 0 && used + display_width(part) + "  \\".len() > columns {
+
+    let indent = " ".repeat((display_width(prefix) + 2).min(columns / 4));
+    let mut lines = prefix.to_owned();
+    let mut line_width = display_width(prefix);
+    for (index, part) in split_before_flags(command).into_iter().enumerate() {
+        if index > 0 && line_width + display_width(part) + "  \\".len() > columns {
             lines += &format!(" \\\n{indent}");
-            used = indent.len();
-        } else if number > 0 {
+            line_width = indent.len();
+        } else if index > 0 {
             lines.push(' ');
-            used += 1;
+            line_width += 1;
         }
         lines += part;
-        used += display_width(part);
+        line_width += display_width(part);
     }
     lines + "\n"
 }
 
-/// Splits `command` at each space that stands before a flag, unless that space is quoted, escaped or in a comment.
+/// Splits `command` at each space that stands before a flag, unless that space is quoted, escaped
+/// or in a comment.
 fn split_before_flags(command: &str) -> Vec<&str> {
     let (mut parts, mut start) = (Vec::new(), 0);
     let mut quote = None;
     let mut characters = command.char_indices();
-    while let Some((at, character)) = characters.next() {
+    while let Some((offset, character)) = characters.next() {
         match (character, quote) {
             // `$` stands for the quotes `$'…'`, in which a backslash escapes the next character.
             ('\\', None | Some('"' | '$')) => drop(characters.next()),
-            ('\'', None) if command[..at].ends_with('$') => quote = Some('$'),
+            ('\'', None) if command[..offset].ends_with('$') => quote = Some('$'),
             ('\'' | '"', None) => quote = Some(character),
             ('\'', Some('\'' | '$')) | ('"', Some('"')) => quote = None,
-            (' ', None) if command[at..].starts_with(" #") => break,
-            (' ', None) if command[at..].starts_with(" -") => {
-                parts.push(&command[start..at]);
-                start = at + 1;
+            (' ', None) if command[offset..].starts_with(" #") => break,
+            (' ', None) if command[offset..].starts_with(" -") => {
+                parts.push(&command[start..offset]);
+                start = offset + 1;
             }
             _ => {}
         }

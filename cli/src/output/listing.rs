@@ -11,7 +11,8 @@ use super::{
     wrap::within,
 };
 
-/// The layout of a long listing on a terminal. Its columns have fixed widths, so that each row can be formatted on its own.
+/// The layout of a long listing on a terminal. Its columns have fixed widths, so that each row can
+/// be formatted on its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Listing {
     columns: Option<usize>,
@@ -23,7 +24,8 @@ impl Listing {
     /// What precedes a further line of a row.
     const INDENT: &str = "    ";
 
-    /// Returns the layout if standard output is a terminal. `COLUMNS` does not count, because scripts inherit it.
+    /// Returns the layout if standard output is a terminal. `COLUMNS` does not count, because
+    /// scripts inherit it.
     pub fn on_terminal() -> Option<Self> {
         stdout().is_terminal().then(|| Self { columns: terminal::columns() })
     }
@@ -33,7 +35,8 @@ impl Listing {
         format!("{:1$}", written.map(column_interval).unwrap_or_default(), Self::TIME.len())
     }
 
-    /// Adds the date that [`Listing::time`] leaves out. It is printed above the first row of its day.
+    /// Adds the date that [`Listing::time`] leaves out. It is printed above the first row of its
+    /// day.
     pub fn dated(row: String, written: Option<&Bounds>) -> Piece {
         match written.and_then(column_date) {
             Some(date) => Piece::Dated { date, row },
@@ -41,8 +44,8 @@ impl Listing {
         }
     }
 
-    /// Formats a row of padded ASCII `cells` and a `last` column of any length. If that column does not fit, it moves to the next
-    /// line, so that the edge of the terminal does not split a key.
+    /// Formats a row of padded ASCII `cells` and a `last` column of any length. If that column does
+    /// not fit, it moves to the next line, so that the edge of the terminal does not split a key.
     pub fn row(self, cells: &str, last: &str) -> String {
         if last.is_empty() {
             format!("{}\n", cells.trim_end())
@@ -53,7 +56,7 @@ impl Listing {
         }
     }
 
-    /// Formats more words about the row above.
+    /// Formats `text` as an indented, wrapped continuation of the row above.
     pub fn continued(self, text: &str) -> String {
         within(Self::INDENT, text, self.columns)
     }

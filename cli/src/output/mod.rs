@@ -52,14 +52,15 @@ pub fn json(value: &impl Serialize) -> Result<String> {
     Ok(serde_json::to_string(value)? + "\n")
 }
 
-/// Like [`json`], for an object that lacks the findings about the `states` that were read.
+/// Like [`json`], and adds to the object what is known about the `states` that were read: their
+/// findings, rebuilds, losses and history coverage.
 pub fn json_about<'s>(
     value: &impl Serialize,
     states: impl IntoIterator<Item = &'s StateRead>,
 ) -> Result<String> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
-    struct About<T> {
+    struct WithInputReports<T> {
         #[serde(flatten)]
         value: T,
         #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -71,12 +72,13 @@ pub fn json_about<'s>(
         #[serde(skip_serializing_if = "Vec::is_empty")]
         coverage: Vec<HistoryCoverage>,
     }
+
     let states = Vec::from_iter(states);
     let rebuilt = states.iter().find_map(|state| state.rebuilt.clone());
     let losses = states.iter().filter_map(|state| state.losses.clone()).collect();
     let coverage = states.iter().filter_map(|state| state.coverage.clone()).collect();
     let input_findings = states.into_iter().flat_map(StateRead::findings).collect();
-    json(&About { value, input_findings, rebuilt, losses, coverage })
+    json(&WithInputReports { value, input_findings, rebuilt, losses, coverage })
 }
 
 /// Formats fields like etcdutl, one per line: `"Name" : value`.
@@ -84,8 +86,9 @@ pub fn fields(pairs: &[(&str, String)]) -> String {
     pairs.iter().map(|(name, value)| format!("\"{name}\" : {value}\n")).collect()
 }
 
-/// Formats a key or value for use within a line. Escapes control and invisible characters, even in a pipe, where a
-/// line break would split the line. With `hex`, formats all bytes like etcdctl's `--hex`: `\x6b\x31`.
+/// Formats a key or value for use within a line. Escapes control and invisible characters, even in
+/// a pipe, where a line break would split the line. With `hex`, formats all bytes like etcdctl's
+/// `--hex`: `\x6b\x31`.
 pub fn shown_key(bytes: &[u8], hex: bool) -> String {
     if hex { bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect() } else { visible(bytes) }
 }

@@ -6,29 +6,31 @@ use std::{
 };
 
 /// The notices so far, if they are held back. This is global because many functions print notices.
-static HELD: Mutex<Option<Vec<String>>> = Mutex::new(None);
+static HELD_NOTICES: Mutex<Option<Vec<String>>> = Mutex::new(None);
 
-fn held() -> MutexGuard<'static, Option<Vec<String>>> {
-    HELD.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock_held() -> MutexGuard<'static, Option<Vec<String>>> {
+    HELD_NOTICES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Holds back all further notices until [`release_notices`] is called.
 pub fn hold_notices() {
-    held().get_or_insert_default();
+    lock_held().get_or_insert_default();
 }
 
 /// Returns the notices that were held back. Later ones are written at once.
 pub fn release_notices() -> String {
-    held().take().unwrap_or_default().concat()
+    lock_held().take().unwrap_or_default().concat()
 }
 
+/// Returns the number of lines that are held back.
 pub(super) fn held_rows() -> usize {
-    held().iter().flatten().map(|notice| notice.lines().count()).sum()
+    lock_held().iter().flatten().map(|notice| notice.lines().count()).sum()
 }
 
-/// Writes whole `lines`. Ignores errors, because a closed stderr must not stop the program.
+/// Writes whole `lines`, or holds them back unless they repeat the last held notice. Ignores
+/// errors, because a closed stderr must not stop the program.
 pub fn notice(lines: &str) {
-    match held().as_mut() {
+    match lock_held().as_mut() {
         Some(held) if held.last().is_some_and(|last| last == lines) => {}
         Some(held) => held.push(lines.to_owned()),
         None => drop(io::stderr().write_all(lines.as_bytes())),

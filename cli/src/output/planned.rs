@@ -10,7 +10,7 @@ use super::{escape, is_verbose, size};
 pub fn render_planned_files(planned: &Planned) -> String {
     let mut text = String::new();
     for (path, length) in &planned.files {
-        text += &format!("{:>10}  {}\n", size(*length), shown(path));
+        text += &format!("{:>10}  {}\n", size(*length), escaped_path(path));
     }
     text + &render_space(planned)
 }
@@ -21,6 +21,7 @@ pub fn render_planned_space(planned: &Planned) -> String {
     if is_verbose() { render_planned_files(planned) } else { render_space(planned) }
 }
 
+/// Formats the needed and the available space, with one line for each filesystem.
 fn render_space(planned: &Planned) -> String {
     let mut text = String::new();
     for space in &planned.space {
@@ -28,13 +29,13 @@ fn render_space(planned: &Planned) -> String {
         text += &format!(
             "space: {} needed, {available} free on the filesystem containing {}\n",
             size(space.needed),
-            shown(&space.path)
+            escaped_path(&space.path)
         );
     }
     text
 }
 
-fn shown(path: &Path) -> String {
+fn escaped_path(path: &Path) -> String {
     escape(&path.display().to_string())
 }
 

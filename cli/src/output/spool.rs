@@ -1,4 +1,5 @@
-//! Holds back an answer that may be as long as the input, so that nothing is printed before all of it is verified.
+//! Holds back an answer that may be as long as the input, so that nothing is printed before all of
+//! it is verified.
 
 use std::{
     io::{self, Seek as _, Write},
@@ -14,15 +15,19 @@ use serde::Serialize;
 
 use super::{Table, json};
 
-/// Maximum number of bytes to keep in memory. The beginning of a longer answer goes to an unnamed temporary file.
-const IN_MEMORY: usize = 64 << 20;
-/// Number of bytes that are written to that file or read from it at once. They fit into the processor's cache.
-const BUFFER: usize = 1 << 20;
+/// Maximum number of bytes to keep in memory. The beginning of a longer answer goes to an unnamed
+/// temporary file.
+const MAX_MEMORY_BYTES: usize = 64 << 20;
+/// Number of bytes that are written to that file or read from it at once. They fit into the
+/// processor's cache.
+const BUFFER_BYTES: usize = 1 << 20;
 
-/// Creates the temporary files. An answer from an encrypted backup must stay off the disk like the backup's content.
+/// The options with which temporary files are created. An answer from an encrypted backup must stay
+/// off the disk like the backup's content.
 static UNPACKING: OnceLock<Unpacking> = OnceLock::new();
 
-/// Sets the options with which this run reads its inputs.
+/// Sets the options with which this run reads its inputs, so that spools create their temporary
+/// files in the same way.
 pub fn spool_with(unpacking: Unpacking) {
     UNPACKING.get_or_init(|| unpacking);
 }
@@ -31,8 +36,8 @@ pub fn spool_with(unpacking: Unpacking) {
 #[derive(Debug, Default)]
 pub struct Spool {
     file: Option<archive::Spool>,
-    /// What follows the bytes in the file.
-    rest: Vec<u8>,
+    /// The bytes that follow those in the file.
+    buffer: Vec<u8>,
 }
 
 impl Spool {
@@ -41,8 +46,8 @@ impl Spool {
     /// # Errors
     /// If the temporary directory is full.
     pub fn push(&mut self, text: &[u8]) -> io::Result<()> {
-        let limit = if self.file.is_some() { BUFFER } else { IN_MEMORY };
-        if self.rest.len() + text.len() > limit {
+        let limit = if self.file.is_some() { BUFFER_BYTES } else { MAX_MEMORY_BYTES };
+        if self.buffer.len() + text.len() > limit {
             self.move_to_file().map_err(|error| match error.downcast() {
                 Ok(archive::Error::Spool { directory, source }) => {
                     let place = directory.display();
@@ -53,17 +58,18 @@ impl Spool {
                 Err(error) => error,
             })?;
         }
-        self.rest.write_all(text)
+        self.buffer.write_all(text)
     }
 
+    /// Moves the buffered bytes to the temporary file, which is created on first use.
     fn move_to_file(&mut self) -> io::Result<()> {
         let file = self
             .file
             .take()
             .map_or_else(|| UNPACKING.get_or_init(Unpacking::default).spool(), Ok)?;
-        self.file.insert(file).write_all(&self.rest)?;
-        self.rest.clear();
-        self.rest.shrink_to(BUFFER);
+        self.file.insert(file).write_all(&self.buffer)?;
+        self.buffer.clear();
+        self.buffer.shrink_to(BUFFER_BYTES);
         Ok(())
     }
 
@@ -74,28 +80,29 @@ impl Spool {
     pub fn copy_to(self, out: &mut impl Write) -> io::Result<()> {
         if let Some(mut file) = self.file {
             file.rewind()?;
-            io::copy(&mut io::BufReader::with_capacity(BUFFER, file), out)?;
+            io::copy(&mut io::BufReader::with_capacity(BUFFER_BYTES, file), out)?;
         }
-        out.write_all(&self.rest)
+        out.write_all(&self.buffer)
     }
 }
 
-/// Maximum number of rows to keep in memory. The widths of the columns depend on all rows, so a longer table is split
-/// into several ones.
-const ROWS: usize = 10_000;
+/// Maximum number of rows to keep in memory. The widths of the columns depend on all rows, so a
+/// longer table is split into several ones.
+const MAX_ROWS: usize = 10_000;
 
 /// A table that is written to a spool.
 #[derive(Debug)]
 struct LongTable {
+    /// The table without rows, from which each further part starts.
     empty: Table,
     table: Table,
-    rows: usize,
-    begun: bool,
+    row_count: usize,
+    has_flushed: bool,
 }
 
 impl LongTable {
     fn new(empty: Table) -> Self {
-        Self { table: empty.clone(), empty, rows: 0, begun: false }
+        Self { table: empty.clone(), empty, row_count: 0, has_flushed: false }
     }
 
     /// Adds a row with one cell for each header.
@@ -103,17 +110,18 @@ impl LongTable {
     /// # Errors
     /// As [`Spool::push`].
     fn row(&mut self, spool: &mut Spool, cells: Vec<String>) -> io::Result<()> {
-        if self.rows == ROWS {
+        if self.row_count == MAX_ROWS {
             self.flush(spool)?;
         }
         self.table.row(cells);
-        self.rows += 1;
+        self.row_count += 1;
         Ok(())
     }
 
+    /// Writes the collected rows as one table, and starts the next.
     fn flush(&mut self, spool: &mut Spool) -> io::Result<()> {
         let full = std::mem::replace(&mut self.table, self.empty.clone());
-        (self.rows, self.begun) = (0, true);
+        (self.row_count, self.has_flushed) = (0, true);
         spool.push(full.render().as_bytes())
     }
 
@@ -122,7 +130,7 @@ impl LongTable {
     /// # Errors
     /// As [`Spool::push`].
     fn finish(mut self, spool: &mut Spool) -> io::Result<()> {
-        if self.rows > 0 || !self.begun { self.flush(spool) } else { Ok(()) }
+        if self.row_count > 0 || !self.has_flushed { self.flush(spool) } else { Ok(()) }
     }
 }
 
@@ -143,8 +151,8 @@ impl Piece {
         Piece::Text(text.into())
     }
 
-    /// Creates a piece of JSON, which is one line or an element of a list. Writes nothing if the value cannot be
-    /// serialised, which does not happen with text and numbers.
+    /// Creates a piece of JSON, which is one line or an element of a list. Writes nothing if the
+    /// value cannot be serialised, which does not happen with text and numbers.
     pub fn json(value: &impl Serialize) -> Self {
         Piece::Text(json(value).unwrap_or_default().into_bytes())
     }
@@ -164,7 +172,7 @@ enum Frame {
 pub struct LongText {
     spool: Spool,
     frame: Frame,
-    /// The output before the first piece; `None` after it was written.
+    /// The output before the first piece, or `None` once it is written.
     head: Option<String>,
     last_date: String,
 }
@@ -189,15 +197,17 @@ impl LongText {
         Self::new(Frame::Table(Box::new(LongTable::new(empty))), "")
     }
 
-    /// Creates a JSON object with the fields of `head`, followed by the list of pieces with the name `name`.
+    /// Creates a JSON object with the fields of `head`, followed by the list of pieces with the
+    /// name `name`.
     pub fn list(head: &impl Serialize, name: &'static str) -> Self {
         let head = json(head).unwrap_or_default();
         let head = head.trim_end();
+        // The object stays open until `finish` closes it.
         Self::new(Frame::List(name), head.strip_suffix('}').unwrap_or(head))
     }
 
-    /// Returns the whole answer, with `tail` after the pieces: either more lines, or an object whose fields follow
-    /// the list. Omits an empty list unless `keeps_empty` is true.
+    /// Returns the whole answer, with `tail` after the pieces: either more lines, or an object
+    /// whose fields follow the list. Omits an empty list unless `keeps_empty` is true.
     ///
     /// # Errors
     /// As [`Spool::push`].
@@ -205,6 +215,7 @@ impl LongText {
         let head = self.head.take();
         let is_empty = head.is_some();
         self.spool.push(head.unwrap_or_default().as_bytes())?;
+
         let tail = match self.frame {
             Frame::Lines => tail.to_owned(),
             Frame::Table(table) => {
@@ -232,6 +243,7 @@ impl Sink<Piece> for LongText {
         let head = self.head.take();
         let is_first = head.is_some();
         self.spool.push(head.unwrap_or_default().as_bytes())?;
+
         match (piece, &mut self.frame) {
             (Piece::Row(cells), Frame::Table(table)) => table.row(&mut self.spool, cells),
             (Piece::Row(cells), _) => self.spool.push((cells.join(" ") + "\n").as_bytes()),
@@ -277,13 +289,13 @@ mod tests {
     #[test]
     fn a_spool_frees_its_memory_once_it_has_a_file() {
         let mut spool = Spool::default();
-        for _ in 0..=IN_MEMORY / BUFFER {
-            spool.push(&vec![b'a'; BUFFER]).unwrap();
+        for _ in 0..=MAX_MEMORY_BYTES / BUFFER_BYTES {
+            spool.push(&vec![b'a'; BUFFER_BYTES]).unwrap();
         }
-        assert!(spool.rest.capacity() <= 2 * BUFFER);
+        assert!(spool.buffer.capacity() <= 2 * BUFFER_BYTES);
         let mut out = Vec::new();
         spool.copy_to(&mut out).unwrap();
-        assert_eq!(out.len(), IN_MEMORY + BUFFER);
+        assert_eq!(out.len(), MAX_MEMORY_BYTES + BUFFER_BYTES);
     }
 
     #[test]

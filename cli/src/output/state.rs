@@ -10,7 +10,8 @@ use etcdsnap_engine::{
 use super::{Message, escape, is_verbose};
 use crate::hint;
 
-/// Returns messages for stderr that `--quiet` suppresses. There are none if the db already contained all entries.
+/// Describes how the WAL was replayed, in messages for stderr that `--quiet` suppresses. There are
+/// none if the db already contained all entries.
 pub fn replayed(state: &StateRead) -> Vec<Message> {
     let mut lines = Vec::new();
     let Some(report) = &state.report else { return lines };
@@ -26,16 +27,17 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
         };
         let (first, last) = (report.consistent_index.saturating_add(1), report.applied_to());
         let indexes = if first == last { first.to_string() } else { format!("{first} to {last}") };
-        let to = match report.base {
+        let base = match report.base {
             Base::Empty => "an empty db",
             Base::Db | Base::Received(_) => "the db",
         };
         lines.push(Message::note(format!(
-            "applied {} ({indexes}) to {to} in memory, as etcd {} would{refused}",
+            "applied {} ({indexes}) to {base} in memory, as etcd {} would{refused}",
             counted(report.applied, "WAL entry", "WAL entries"),
             report.line
         )));
     }
+
     if report.target.commit == Commit::Known && report.left_out() > 0 && target.to.is_none() {
         lines.push(match target.known.saturating_add(1) {
             first if first == target.last => {
@@ -58,29 +60,31 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
             "entry {index} removes this member from its cluster, so later entries were not applied"
         )));
     }
-    if let LogEnd::Torn(at) = &report.end
+
+    if let LogEnd::Torn(position) = &report.end
         && report.unsynced == 0
     {
-        let what = if state.may_be_cut {
+        let description = if state.may_be_cut {
             "is incomplete. The file is smaller than etcd's preallocated size, so later writes may be missing"
         } else {
             "is incomplete, as after a crash, and was ignored"
         };
-        lines.push(Message::note(format!("the last WAL record, at {at}, {what}")));
+        lines.push(Message::note(format!("the last WAL record, at {position}, {description}")));
     }
+
     if !report.resalted.is_empty() {
-        const NAMED: usize = 20;
-        let names = report.resalted.iter().take(NAMED);
+        const MAX_LISTED_USERS: usize = 20;
+        let names = report.resalted.iter().take(MAX_LISTED_USERS);
         let mut names: Vec<String> =
             names.map(|name| escape(&String::from_utf8_lossy(name))).collect();
-        if let Some(more @ 1..) = report.resalted.len().checked_sub(NAMED) {
+        if let Some(more @ 1..) = report.resalted.len().checked_sub(MAX_LISTED_USERS) {
             names.push(format!("and {more} more"));
         }
-        let servers = report.server_password_cost();
+        let server_cost = report.server_password_cost();
         let cost = match report.password_cost {
-            cost if cost == servers => String::new(),
+            cost if cost == server_cost => String::new(),
             cost => format!(
-                " (there are {} users, so their passwords are hashed at bcrypt cost {cost} instead of etcd's {servers}: set new passwords)",
+                " (there are {} users, so their passwords are hashed at bcrypt cost {cost} instead of etcd's {server_cost}: set new passwords)",
                 report.resalted.len()
             ),
         };
@@ -92,13 +96,15 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
     lines
 }
 
-/// Returns messages for stderr that are printed even with `--quiet`, because the answer may not be the one that the
-/// user needs. A command that `judges_logs` has no `--commit`, and itself reports their damage and what it has rebuilt.
+/// Returns messages for stderr that are printed even with `--quiet`, because the answer may not be
+/// the one that the user needs. `judges_logs` is set for a command that has no `--commit`, and that
+/// itself reports WAL damage and rebuilt data.
 pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
     let rebuilt = state.rebuilt.iter().filter(|_| !judges_logs);
     let mut lines =
         Vec::from_iter(rebuilt.map(|rebuilt| Message::new("rebuilt", rebuilt.to_string())));
     let Some(report) = &state.report else { return lines };
+
     if let Some(sentence) = report.uncommitted() {
         let them = if report.entries_uncommitted() == 1 { "it" } else { "them" };
         lines.push(match judges_logs {
@@ -106,6 +112,7 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
             true => Message::warning(sentence),
         });
     }
+
     if let Some(count) = state.without_restored {
         let dependent = match count {
             0 => String::new(),
@@ -122,6 +129,7 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
             "this WAL was created by a restore, so it does not contain any data from before the restore{dependent}"
         )));
     }
+
     lines.extend(report.notable.iter().map(|notable| Message::warning(notable.to_string())));
     if report.unsynced > 0 {
         let them = if report.unsynced == 1 { "it" } else { "them" };

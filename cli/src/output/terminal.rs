@@ -9,14 +9,15 @@ use etcdsnap_engine::finding::Severity;
 
 use super::visible;
 
-/// Escapes control characters in text for people. It does so in a file or pipe too, because a pager or `grep` passes
-/// them on to the terminal, and because standard error may be a terminal when standard output is not.
+/// Escapes control characters in text for people. It does so in a file or pipe too, because a pager
+/// or `grep` passes them on to the terminal, and because standard error may be a terminal when
+/// standard output is not.
 pub fn escape(text: &str) -> String {
     visible(text.as_bytes())
 }
 
-/// Returns the width of standard output in columns, or `None` if it is unlimited, as in a pipe. An exported `COLUMNS`
-/// always takes precedence.
+/// Returns the width of standard output in columns, or `None` if it is unlimited, as in a pipe. An
+/// exported `COLUMNS` always takes precedence.
 pub fn columns() -> Option<usize> {
     columns_of(stdout())
 }
@@ -27,20 +28,21 @@ pub fn error_columns() -> Option<usize> {
 }
 
 fn columns_of(stream: impl IsTerminal + AsFd) -> Option<usize> {
-    let set = std::env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
-    set.or_else(|| {
-        let size = rustix::termios::tcgetwinsize(&stream).ok().filter(|_| stream.is_terminal());
-        size.map(|size| usize::from(size.ws_col))
-    })
-    .filter(|columns| *columns > 0)
+    let from_variable = std::env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
+    from_variable
+        .or_else(|| {
+            let size = rustix::termios::tcgetwinsize(&stream).ok().filter(|_| stream.is_terminal());
+            size.map(|size| usize::from(size.ws_col))
+        })
+        .filter(|columns| *columns > 0)
 }
 
-/// Returns whether to use colours: only on a terminal that supports them, and not if `NO_COLOR` is set. Source:
-/// <https://no-color.org>.
+/// Returns whether to use colours: only on a terminal that supports them, and not if `NO_COLOR` is
+/// set. Source: <https://no-color.org>.
 fn has_colours(stream: &impl IsTerminal) -> bool {
-    let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let dumb = std::env::var("TERM").is_ok_and(|term| term == "dumb");
-    stream.is_terminal() && !set("NO_COLOR") && !dumb
+    stream.is_terminal() && !is_set("NO_COLOR") && !dumb
 }
 
 /// The meaning of a word, which determines its colour.
@@ -76,6 +78,7 @@ pub fn error_coloured(text: &str, tone: Tone) -> String {
     in_colour(text, tone, has_colours(&stderr()))
 }
 
+/// Surrounds `text` with the ANSI codes for green, yellow or bold red, if `has_colours` is set.
 fn in_colour(text: &str, tone: Tone, has_colours: bool) -> String {
     let code = match tone {
         Tone::Good => "32",

@@ -7,7 +7,8 @@ use etcdsnap_engine::{
     time::Time,
 };
 
-/// Formats the time for a sentence, such as "between 2026-11-23T21:25:02Z and 2026-11-23T21:25:05Z".
+/// Formats the time for a sentence, such as "between 2026-11-23T21:25:02Z and
+/// 2026-11-23T21:25:05Z".
 pub fn interval(written: &Bounds) -> String {
     match (written.not_before, written.not_after) {
         (Some(Bound { time: from, .. }), Some(Bound { time: to, .. })) => {
@@ -19,18 +20,19 @@ pub fn interval(written: &Bounds) -> String {
     }
 }
 
-/// Formats the time as one word, such as `2026-11-23T21:25:02Z..21:25:05Z`. A `?` stands for an unknown end.
+/// Formats the time as one word, such as `2026-11-23T21:25:02Z..21:25:05Z`. A `?` stands for an
+/// unknown end.
 pub fn short_interval(written: &Bounds) -> String {
     as_word(ends(written))
 }
 
 /// Formats the time in UTC for a column on a terminal, such as `21:25:02 to 21:25:05`.
 pub(super) fn column_interval(written: &Bounds) -> String {
-    let whole = as_column(ends(written));
-    whole.split_once(' ').map_or(whole.as_str(), |(_, time)| time).to_owned()
+    let with_date = as_column(ends(written));
+    with_date.split_once(' ').map_or(with_date.as_str(), |(_, time)| time).to_owned()
 }
 
-/// The date of the first time in [`column_interval`].
+/// Returns the date of the first time in [`column_interval`].
 pub(super) fn column_date(written: &Bounds) -> Option<String> {
     as_column(ends(written)).split_once(' ').map(|(date, _)| date.to_owned())
 }
@@ -42,8 +44,8 @@ fn ends(written: &Bounds) -> Ends {
     (written.not_before.map(|bound| bound.time), written.not_after.map(|bound| bound.time))
 }
 
-/// Formats both ends in whole seconds. Rounds outwards, so that the true time stays between them. The end has no date if it is
-/// on the day of the start.
+/// Formats both ends in whole seconds. Rounds outwards, so that the true time stays between them.
+/// The end has no date if it is on the day of the start.
 fn rounded((from, to): Ends) -> (Option<String>, Option<String>) {
     let from = from.map(|time| format!("{time:.0}"));
     let to = to.map(|time| {

@@ -4,8 +4,9 @@ use textwrap::{Options, WordSplitter, core::display_width};
 
 use super::terminal::{Tone, coloured, columns, error_coloured, error_columns};
 
-/// Wraps `text` to the width of standard output. `first` precedes the first line, and the other lines are indented by
-/// its width. Without a width, as in a pipe, the text stays on one line. Colours do not count towards the width.
+/// Wraps `text` to the width of standard output. `first` precedes the first line, and the other
+/// lines are indented by its width. Without a width, as in a pipe, the text stays on one line.
+/// Colours do not count towards the width.
 pub fn wrapped(first: &str, text: &str) -> String {
     within(first, text, columns())
 }
@@ -15,20 +16,22 @@ pub fn finding_line(line: &str) -> String {
     indented_finding_line("", line)
 }
 
+/// Like [`finding_line`], with `indent` before the label.
 pub fn indented_finding_line(indent: &str, line: &str) -> String {
-    let (lead, tone, text) = parts(line);
-    within(&format!("{indent}{}", coloured(lead, tone)), text, columns())
+    let (label, tone, text) = split_label(line);
+    within(&format!("{indent}{}", coloured(label, tone)), text, columns())
 }
 
 /// Formats a line for standard error, wrapped and with its first word, such as `error`, in colour.
 pub fn error_line(line: &str) -> String {
-    let (lead, tone, text) = parts(line);
-    within(&error_coloured(lead, tone), text, error_columns())
+    let (label, tone, text) = split_label(line);
+    within(&error_coloured(label, tone), text, error_columns())
 }
 
-/// Splits `line` into its first word, such as `error`, and the rest. Also returns the tone of that word.
-fn parts(line: &str) -> (&str, Tone, &str) {
-    let leads = [
+/// Splits `line` into its label, such as `error: `, the tone of that label, and the rest. The label
+/// is empty if the line has none.
+fn split_label(line: &str) -> (&str, Tone, &str) {
+    let labels = [
         ("error: ", Tone::Bad),
         ("damage: ", Tone::Bad),
         ("warning: ", Tone::Uneasy),
@@ -38,10 +41,10 @@ fn parts(line: &str) -> (&str, Tone, &str) {
         ("possible data loss: ", Tone::Plain),
         ("  ", Tone::Plain),
     ];
-    let found = leads.into_iter().find(|(lead, _)| line.starts_with(lead));
-    let (lead, tone) = found.unwrap_or(("", Tone::Plain));
-    let (lead, rest) = line.split_at(lead.len());
-    (lead, tone, rest)
+    let found = labels.into_iter().find(|(label, _)| line.starts_with(label));
+    let (label, tone) = found.unwrap_or(("", Tone::Plain));
+    let (label, rest) = line.split_at(label.len());
+    (label, tone, rest)
 }
 
 /// Like [`wrapped`], with a given width.
