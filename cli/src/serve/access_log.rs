@@ -1,4 +1,5 @@
-//! The access log: one line of JSON for each request, so that an examiner can show which keys were read.
+//! The access log: one line of JSON for each request, so that an examiner can show which keys were
+//! read.
 
 use std::{
     fs::{File, OpenOptions},
@@ -29,7 +30,7 @@ use super::listener::Peer;
 #[derive(Debug)]
 pub struct AccessLog(File);
 
-/// A request of a client.
+/// The line for one request of a client.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Line<'l> {
@@ -40,7 +41,8 @@ pub struct Line<'l> {
     pub user: Option<&'l str>,
     /// The service and the method.
     pub method: &'l str,
-    /// The revision that the request reads: the one that it names, or else the latest one that is served.
+    /// The revision that the request reads: the one that it names, or else the latest one that is
+    /// served.
     pub revision: i64,
     /// Why the user may not send the request. It is not answered then.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,7 +54,7 @@ pub struct Line<'l> {
 
 /// A line with the time when it was written.
 #[derive(Serialize)]
-struct Timed<'l> {
+struct TimedLine<'l> {
     time: Time,
     #[serde(flatten)]
     line: Line<'l>,
@@ -88,12 +90,13 @@ pub trait Logged {
         None
     }
 
-    /// Whether the request is worth a line.
+    /// Whether the request gets a line in the log.
     fn is_logged(&self) -> bool {
         true
     }
 
-    /// Whether the answer only needs a few pages. Then it takes less time than handing the request to another thread.
+    /// Whether the answer only needs a few pages. Then it takes less time than handing the request
+    /// to another thread.
     fn is_quick(&self) -> bool {
         false
     }
@@ -108,12 +111,13 @@ impl AccessLog {
     /// Writes a line in one call, so that lines of several clients do not mix.
     pub fn write(&self, line: Line<'_>) -> io::Result<()> {
         let time = Time::from(SystemTime::now());
-        let mut line = serde_json::to_vec(&Timed { time, line })?;
+        let mut line = serde_json::to_vec(&TimedLine { time, line })?;
         line.push(b'\n');
         (&self.0).write_all(&line)
     }
 }
 
+/// Describes a range of keys, or a single key if `range_end` is empty.
 fn range(key: &[u8], range_end: &[u8], revision: i64) -> KeyRange {
     let range_end = (!range_end.is_empty()).then(|| range_end.into());
     KeyRange { key: key.into(), range_end, revision }
@@ -131,8 +135,8 @@ impl Logged for RangeRequest {
 
 impl Logged for WatchRequest {
     fn ranges(&self) -> Vec<KeyRange> {
-        let Some(WatchAsk::Create(one)) = &self.ask else { return Vec::new() };
-        vec![range(&one.key, &one.range_end, one.start_revision)]
+        let Some(WatchAsk::Create(request)) = &self.ask else { return Vec::new() };
+        vec![range(&request.key, &request.range_end, request.start_revision)]
     }
 
     fn is_logged(&self) -> bool {
@@ -144,12 +148,16 @@ impl Logged for TxnRequest {
     fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges = Vec::new();
         for (_, _, txn) in self.iter() {
-            let compared = |one: &Compare| range(&one.key, &one.range_end, 0);
+            let compared = |request: &Compare| range(&request.key, &request.range_end, 0);
             ranges.extend(txn.compare.iter().map(compared));
             ranges.extend(txn.ops().filter_map(|op| match &op.request {
-                Some(Request::Range(one)) => Some(range(&one.key, &one.range_end, one.revision)),
-                Some(Request::Put(one)) => Some(range(&one.key, &[], 0)),
-                Some(Request::DeleteRange(one)) => Some(range(&one.key, &one.range_end, 0)),
+                Some(Request::Range(request)) => {
+                    Some(range(&request.key, &request.range_end, request.revision))
+                }
+                Some(Request::Put(request)) => Some(range(&request.key, &[], 0)),
+                Some(Request::DeleteRange(request)) => {
+                    Some(range(&request.key, &request.range_end, 0))
+                }
                 Some(Request::Txn(_)) | None => None,
             }));
         }

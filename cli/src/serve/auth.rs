@@ -1,4 +1,4 @@
-//! Service Auth: signs users in, and lists users and roles.
+//! etcd's Auth service, which signs users in, and lists users and roles.
 
 use etcdsnap_engine::{
     pb::rpcpb::{AuthenticateRequest, AuthenticateResponse, Nothing},
@@ -32,8 +32,8 @@ pub async fn answer(method: &str, call: Call) -> Reply {
     }
 }
 
-/// Returns a token. The call has checked the password before it wrote the access log. Without `--auth`, that fails, and
-/// clients continue without a token.
+/// Returns a token. [`Call`] has already checked the password, before it wrote the access log.
+/// Without `--auth`, that check fails, and clients continue without a token.
 fn authenticate(api: &Api, request: &AuthenticateRequest) -> Result<AuthenticateResponse, Status> {
     let token = api.tokens.issue(&request.name);
     let token = token.map_err(|error| Status::internal(error.to_string()))?;

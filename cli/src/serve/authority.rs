@@ -1,12 +1,12 @@
 //! Accepts requests with an invalid `:authority`.
 //!
-//! The clients of etcd 3.5 send `#initially=[127.0.0.1:2379]` as the authority of their requests. etcd ignores the
-//! field, but the HTTP/2 library of this server refuses such a request. So this module replaces the value of every
-//! authority with letters. The server does not use the value.
+//! The clients of etcd 3.5 send `#initially=[127.0.0.1:2379]` as the authority of their requests.
+//! etcd ignores the field, but the HTTP/2 library of this server refuses such a request. So this
+//! module replaces the value of every authority with letters. The server does not use the value.
 //!
-//! The headers of a request are compressed with a table that both sides keep (RFC 7541), so nothing else may change: not
-//! the length in the frame, and not the length of the decoded value, which decides when entries leave the table. The
-//! letters are chosen so that both stay the same.
+//! The headers of a request are compressed with a table that both sides keep (RFC 7541), so nothing
+//! else may change: not the length in the frame, and not the length of the decoded value, which
+//! decides when entries leave the table. The letters are chosen so that both stay the same.
 
 use std::{
     io,
@@ -16,17 +16,18 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
-/// The text at the start of each connection (RFC 9113, 3.4).
+/// The connection preface, with which each client begins (RFC 9113, 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const FRAME_HEADER: usize = 9;
+const FRAME_HEADER_BYTES: usize = 9;
 /// The type of the frames with headers.
 const HEADERS: u8 = 1;
+/// The flags of such a frame that put further fields before the headers.
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 /// Maximum length of a frame. This server keeps the default of HTTP/2.
-const LONGEST: usize = 16 << 10;
+const MAX_FRAME_BYTES: usize = 16 << 10;
 /// Index of `:authority` in the static table.
-const AUTHORITY: usize = 1;
+const AUTHORITY_INDEX: usize = 1;
 
 /// Reads requests from a connection, and gives each a valid authority.
 #[derive(Debug)]
@@ -34,47 +35,48 @@ pub struct WithAuthority<C> {
     /// The connection. Responses are written to it directly.
     pub connection: C,
     /// Bytes that were read from the connection and not yet passed on.
-    held: Vec<u8>,
+    buffer: Vec<u8>,
     /// How many of them can be passed on.
-    ready: usize,
+    ready_len: usize,
     /// How many more bytes can be passed on as they are. After them, a frame starts.
-    plain: usize,
+    passthrough: usize,
 }
 
 impl<C> WithAuthority<C> {
     /// Wraps a new connection.
     pub fn new(connection: C) -> Self {
-        Self { connection, held: Vec::new(), ready: 0, plain: PREFACE.len() }
+        Self { connection, buffer: Vec::new(), ready_len: 0, passthrough: PREFACE.len() }
     }
 
     /// Processes the received bytes, and determines how many can be passed on.
     fn advance(&mut self) {
         loop {
-            let waiting = self.held.len().saturating_sub(self.ready);
-            let plain = self.plain.min(waiting);
-            (self.ready, self.plain) = (self.ready + plain, self.plain - plain);
-            let Some(rest) = self.held.get_mut(self.ready..) else { return };
+            let waiting = self.buffer.len().saturating_sub(self.ready_len);
+            let passthrough = self.passthrough.min(waiting);
+            (self.ready_len, self.passthrough) =
+                (self.ready_len + passthrough, self.passthrough - passthrough);
+            let Some(rest) = self.buffer.get_mut(self.ready_len..) else { return };
             let Some((&mut [a, b, c, kind, flags, ..], body)) =
-                rest.split_first_chunk_mut::<FRAME_HEADER>()
+                rest.split_first_chunk_mut::<FRAME_HEADER_BYTES>()
             else {
                 return;
             };
             let len = usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c);
-            if kind == HEADERS && len <= LONGEST {
+            if kind == HEADERS && len <= MAX_FRAME_BYTES {
                 // Wait for the whole frame.
                 let Some(body) = body.get_mut(..len) else { return };
                 replace_authority(body, flags);
             }
-            self.plain = FRAME_HEADER + len;
+            self.passthrough = FRAME_HEADER_BYTES + len;
         }
     }
 }
 
 impl<C: AsyncRead + Unpin> WithAuthority<C> {
-    /// Waits until the client has sent the text at the start of a connection, or bytes that differ from it.
-    pub async fn begin(&mut self) -> io::Result<()> {
-        while self.held.len() < PREFACE.len() && PREFACE.starts_with(&self.held) {
-            if self.connection.read_buf(&mut self.held).await? == 0 {
+    /// Waits until the client has sent the connection preface, or bytes that differ from it.
+    pub async fn read_preface(&mut self) -> io::Result<()> {
+        while self.buffer.len() < PREFACE.len() && PREFACE.starts_with(&self.buffer) {
+            if self.connection.read_buf(&mut self.buffer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -89,74 +91,78 @@ impl<C: AsyncRead + Unpin> AsyncRead for WithAuthority<C> {
         context: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        while self.ready == 0 {
+        while self.ready_len == 0 {
             let mut bytes = [0; 4096];
             let mut bytes = ReadBuf::new(&mut bytes);
             ready!(Pin::new(&mut self.connection).poll_read(context, &mut bytes))?;
             if bytes.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            self.held.extend_from_slice(bytes.filled());
+            self.buffer.extend_from_slice(bytes.filled());
             self.advance();
         }
-        let len = self.ready.min(out.remaining());
-        out.put_slice(self.held.get(..len).unwrap_or_default());
-        self.held.drain(..len);
-        self.ready -= len;
+        let len = self.ready_len.min(out.remaining());
+        out.put_slice(self.buffer.get(..len).unwrap_or_default());
+        self.buffer.drain(..len);
+        self.ready_len -= len;
         Poll::Ready(Ok(()))
     }
 }
 
-/// Replaces the authority in the body of a frame with headers. Leaves a frame alone that it cannot follow: the HTTP/2
-/// library then refuses it.
+/// Replaces the authority in the body of a HEADERS frame. It leaves a frame alone that it cannot
+/// parse, and the HTTP/2 library then refuses that frame.
 fn replace_authority(body: &mut [u8], flags: u8) {
-    let padding = if flags & PADDED == 0 { 0 } else { 1 };
-    let priority = if flags & PRIORITY == 0 { 0 } else { 5 };
-    let mut fields = Fields { bytes: body, at: padding + priority };
+    let pad_length_bytes = if flags & PADDED == 0 { 0 } else { 1 };
+    let priority_bytes = if flags & PRIORITY == 0 { 0 } else { 5 };
+    let mut fields = Fields { bytes: body, offset: pad_length_bytes + priority_bytes };
     while fields.next_field().is_some() {}
 }
 
 /// A cursor over the fields of compressed headers.
 struct Fields<'b> {
     bytes: &'b mut [u8],
-    at: usize,
+    offset: usize,
 }
 
 impl Fields<'_> {
     /// Passes over one field, and replaces its value if it is the authority.
     fn next_field(&mut self) -> Option<()> {
-        let first = *self.bytes.get(self.at)?;
-        let name = match first {
+        let first = *self.bytes.get(self.offset)?;
+        let name_index = match first {
             // Name and value are in a table.
-            0x80.. => return self.number(7).map(|_| ()),
-            0x40.. => self.number(6)?,
+            0x80.. => return self.read_integer(7).map(|_| ()),
+            // A literal field that is added to the table.
+            0x40.. => self.read_integer(6)?,
             // A new size of the table.
-            0x20.. => return self.number(5).map(|_| ()),
-            _ => self.number(4)?,
+            0x20.. => return self.read_integer(5).map(|_| ()),
+            // A literal field that is not added to the table.
+            _ => self.read_integer(4)?,
         };
-        if name == 0 {
-            self.text()?;
+
+        // Index 0 means that the name follows as a string.
+        if name_index == 0 {
+            self.skip_string()?;
         }
-        let is_short = *self.bytes.get(self.at)? & 0x80 != 0;
-        let value = self.text()?;
-        if name == AUTHORITY {
+        let is_huffman = *self.bytes.get(self.offset)? & 0x80 != 0;
+        let value = self.skip_string()?;
+        if name_index == AUTHORITY_INDEX {
             let value = self.bytes.get_mut(value)?;
-            if is_short { huffman::replace(value)? } else { value.fill(b'a') }
+            if is_huffman { huffman::replace(value)? } else { value.fill(b'a') }
         }
         Some(())
     }
 
-    /// Reads a number whose first byte has `bits` of it (RFC 7541, 5.1).
-    fn number(&mut self, bits: u32) -> Option<usize> {
-        let most = (1_usize << bits) - 1;
-        let mut number = usize::from(*self.bytes.get(self.at)?) & most;
-        self.at += 1;
-        if number < most {
+    /// Reads an integer that starts in the lowest `bits` bits of its first byte (RFC 7541, 5.1).
+    fn read_integer(&mut self, bits: u32) -> Option<usize> {
+        let prefix_max = (1_usize << bits) - 1;
+        let mut number = usize::from(*self.bytes.get(self.offset)?) & prefix_max;
+        self.offset += 1;
+        if number < prefix_max {
             return Some(number);
         }
         for shift in [0, 7, 14] {
-            let byte = usize::from(*self.bytes.get(self.at)?);
-            self.at += 1;
+            let byte = usize::from(*self.bytes.get(self.offset)?);
+            self.offset += 1;
             number += (byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return Some(number);
@@ -165,19 +171,20 @@ impl Fields<'_> {
         None
     }
 
-    /// Passes over a text and returns where it is.
-    fn text(&mut self) -> Option<std::ops::Range<usize>> {
-        let len = self.number(7)?;
-        let start = self.at;
-        self.at = start + len;
-        (self.at <= self.bytes.len()).then_some(start..self.at)
+    /// Skips a string literal, and returns the range of its bytes (RFC 7541, 5.2).
+    fn skip_string(&mut self) -> Option<std::ops::Range<usize>> {
+        let len = self.read_integer(7)?;
+        let start = self.offset;
+        self.offset = start + len;
+        (self.offset <= self.bytes.len()).then_some(start..self.offset)
     }
 }
 
-/// The code in which short texts are sent (RFC 7541, appendix B).
+/// The Huffman code with which strings may be compressed (RFC 7541, appendix B).
 mod huffman {
-    /// How many symbols have codes of each length in bits. Codes are numbered in the order of their lengths.
-    const CODES: [u32; 31] = [
+    /// How many symbols have codes of each length in bits. Codes are numbered in the order of their
+    /// lengths.
+    const CODES_PER_LENGTH: [u32; 31] = [
         0, 0, 0, 0, 0, 10, 26, 32, 6, 0, 5, 3, 2, 6, 2, 3, 0, 0, 0, 3, 8, 13, 26, 29, 12, 4, 15,
         19, 29, 0, 4,
     ];
@@ -185,47 +192,50 @@ mod huffman {
     const LETTERS: [(u32, usize); 4] =
         [(0b0_0011, 5), (0b10_0011, 6), (0b101_1101, 7), (0b1111_1100, 8)];
 
-    /// Replaces a text with letters, without changing its encoded or decoded length. Returns `None` if this is impossible
-    /// because the text is longer encoded than plain.
+    /// Replaces a text with letters, without changing its encoded or decoded length. Returns `None`
+    /// if this is impossible because the text is longer encoded than plain.
     pub fn replace(text: &mut [u8]) -> Option<()> {
         let (symbols, bits) = (count(text), text.len() * 8);
-        let mut extra = bits.checked_sub(symbols * 5)?;
-        if extra > symbols * 3 {
+        let mut spare_bits = bits.checked_sub(symbols * 5)?;
+        if spare_bits > symbols * 3 {
             return None;
         }
+
+        // Each letter takes 5 bits, and up to 3 more until the spare bits are used up.
         text.fill(0);
-        let mut at = 0;
+        let mut offset = 0;
         for _ in 0..symbols {
-            let more = extra.min(3);
-            extra -= more;
-            let (code, len) = *LETTERS.get(more)?;
+            let extra_bits = spare_bits.min(3);
+            spare_bits -= extra_bits;
+            let (code, len) = *LETTERS.get(extra_bits)?;
             for bit in (0..len).rev() {
                 if code >> bit & 1 == 1 {
-                    *text.get_mut(at / 8)? |= 0x80 >> (at % 8);
+                    *text.get_mut(offset / 8)? |= 0x80 >> (offset % 8);
                 }
-                at += 1;
+                offset += 1;
             }
         }
         Some(())
     }
 
-    /// The number of symbols in a text. The bits after the last one are not a code.
+    /// Counts the symbols in a text, and ignores the padding after the last one. The codes of one
+    /// length are consecutive numbers, so their count suffices to recognise them.
     pub fn count(text: &[u8]) -> usize {
         let bits =
             text.iter().flat_map(|byte| (0..8).rev().map(move |bit| u32::from(byte >> bit & 1)));
-        let (mut symbols, mut code, mut first, mut len) = (0, 0_u32, 0_u32, 0_usize);
+        let (mut symbols, mut code, mut first_code, mut len) = (0, 0_u32, 0_u32, 0_usize);
         for bit in bits {
             len += 1;
             code = code << 1 | bit;
-            first <<= 1;
-            let of_len = CODES.get(len).copied().unwrap_or_default();
-            if code - first < of_len {
+            first_code <<= 1;
+            let codes_of_len = CODES_PER_LENGTH.get(len).copied().unwrap_or_default();
+            if code - first_code < codes_of_len {
                 symbols += 1;
-                (code, first, len) = (0, 0, 0);
+                (code, first_code, len) = (0, 0, 0);
             } else {
-                first += of_len;
+                first_code += codes_of_len;
             }
-            if len >= CODES.len() {
+            if len >= CODES_PER_LENGTH.len() {
                 break;
             }
         }
@@ -293,7 +303,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             drop(client);
-            server.begin().await.unwrap();
+            server.read_preface().await.unwrap();
             server.read_to_end(&mut received).await.unwrap();
             assert_eq!(received, expected, "pieces of {size}");
         }

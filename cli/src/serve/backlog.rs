@@ -2,6 +2,9 @@
 //!
 //! A request waits until there is room for its response. If slow clients hold that room, their
 //! connections are closed, which fails all their open calls.
+//!
+//! A response either carries the *events* of a watch, or is the *answer* to another request. A
+//! *turn* is the permission to build one response.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -20,21 +23,22 @@ use tonic::{
     codegen::{Bytes, http},
 };
 
-/// Shorter responses do not count, in bytes.
-const SMALL: usize = 16 << 10;
+/// Shorter responses are not counted.
+const MIN_COUNTED_BYTES: usize = 16 << 10;
 /// With this many bytes of unread answers, the requests of a connection must wait.
-const OF_ONE: usize = 4 << 20;
+const CONNECTION_LIMIT: usize = 4 << 20;
 /// With this many unread bytes of all connections, every request must wait.
-const OF_ALL: usize = 48 << 20;
+const TOTAL_LIMIT: usize = 48 << 20;
 /// More room for new requests, so that they can pass a queue of slow clients.
 const RESERVE: usize = 32 << 20;
-/// A client is slow if it takes longer than [`SLOW`] to read this many bytes.
+/// A client is slow if it takes longer than [`SLOW_AFTER`] to read this many bytes.
 pub const PROGRESS_BYTES: usize = 1 << 20;
-const SLOW: Duration = Duration::from_secs(2);
+const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// How often a waiting request looks for slow clients.
-const TICK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a request waits for room before it is refused.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_WORKERS: usize = 4;
 
 /// The client of a connection.
 type Peer = Option<super::listener::Peer>;
@@ -51,11 +55,14 @@ struct State {
     accounts: HashMap<Peer, Account>,
     /// The unread bytes of all accounts.
     total: usize,
-    /// How many responses are being made, and how large each of them is likely to be.
+    /// How many responses are being built.
     in_progress: usize,
+    /// How large each of them is likely to be.
     expected_bytes: usize,
-    queue: BTreeSet<Place>,
-    places_given: u64,
+    queue: BTreeSet<QueuePosition>,
+    /// How many requests have entered the queue so far.
+    arrivals: u64,
+    /// When a slow connection was last closed.
     last_closed: Option<Instant>,
 }
 
@@ -65,7 +72,7 @@ struct Account {
     /// The part of `unread` that is not events. A stalled watch must not block its client's reads.
     unread_answers: usize,
     /// When the client last made progress, or had nothing to read.
-    since: Instant,
+    last_progress: Instant,
     /// Whether it has ever taken a whole answer.
     has_read: bool,
     /// Dropping it closes the connection.
@@ -74,13 +81,14 @@ struct Account {
 
 impl Account {
     fn new(open: Option<oneshot::Sender<()>>) -> Self {
-        Self { unread: 0, unread_answers: 0, since: Instant::now(), has_read: false, open }
+        Self { unread: 0, unread_answers: 0, last_progress: Instant::now(), has_read: false, open }
     }
 }
 
-/// The place of a waiting request. The greatest one goes first while slow clients are being closed.
+/// The position of a waiting request. The greatest one goes first while slow clients are being
+/// closed, which favours clients that have read an answer, and then the latest arrival.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct QueuePosition {
     has_read: bool,
     arrival: u64,
 }
@@ -91,20 +99,20 @@ impl State {
     }
 
     fn is_within_own_limit(&self, peer: Peer) -> bool {
-        self.accounts.get(&peer).is_none_or(|account| account.unread_answers < OF_ONE)
+        self.accounts.get(&peer).is_none_or(|account| account.unread_answers < CONNECTION_LIMIT)
     }
 
-    /// Whether a request may begin. It has a `place` if it has had to wait.
-    fn has_room(&self, peer: Peer, place: Option<Place>) -> bool {
+    /// Whether a request may begin. It has a `position` in the queue if it has had to wait.
+    fn has_room(&self, peer: Peer, position: Option<QueuePosition>) -> bool {
         let used = self.total + self.in_progress * self.expected_bytes;
-        if self.last_closed.is_none_or(|closed| closed.elapsed() > 2 * SLOW) {
-            return used < OF_ALL;
+        if self.last_closed.is_none_or(|closed| closed.elapsed() > 2 * SLOW_AFTER) {
+            return used < TOTAL_LIMIT;
         }
 
         // The queue is likely to hold more slow clients, and each of them takes a while to notice.
-        match place {
-            None => self.unread(peer) == 0 && used < OF_ALL + RESERVE,
-            Some(place) => self.queue.last() == Some(&place) && used < OF_ALL,
+        match position {
+            None => self.unread(peer) == 0 && used < TOTAL_LIMIT + RESERVE,
+            Some(position) => self.queue.last() == Some(&position) && used < TOTAL_LIMIT,
         }
     }
 
@@ -112,11 +120,11 @@ impl State {
     fn close_slow_connections(&mut self) {
         let mut open = Vec::from_iter(self.accounts.values_mut().filter(|it| it.open.is_some()));
         let mut unread: usize = open.iter().map(|account| account.unread).sum();
-        open.retain(|account| account.unread > 0 && account.since.elapsed() > SLOW);
-        open.sort_by_key(|account| account.since);
+        open.retain(|account| account.unread > 0 && account.last_progress.elapsed() > SLOW_AFTER);
+        open.sort_by_key(|account| account.last_progress);
 
         for account in open {
-            if unread < OF_ALL {
+            if unread < TOTAL_LIMIT {
                 break;
             }
             unread -= account.unread;
@@ -129,14 +137,18 @@ impl State {
 impl Default for Backlog {
     fn default() -> Self {
         Self {
-            state: watch::Sender::new(State { expected_bytes: OF_ALL / 2, ..State::default() }),
-            workers: Semaphore::new(rayon::current_num_threads().max(4)),
+            state: watch::Sender::new(State {
+                expected_bytes: TOTAL_LIMIT / 2,
+                ..State::default()
+            }),
+            workers: Semaphore::new(rayon::current_num_threads().max(MIN_WORKERS)),
         }
     }
 }
 
 impl Backlog {
-    /// Changes the state in a way that gives no waiting request its turn.
+    /// Changes the state without waking the waiting requests. The change must not make room for
+    /// them.
     fn update_quietly(&self, change: impl FnOnce(&mut State)) {
         self.state.send_if_modified(|state| {
             change(state);
@@ -164,18 +176,19 @@ impl Backlog {
     /// Records that `peer` has taken another [`PROGRESS_BYTES`].
     pub fn record_progress(&self, peer: Peer) {
         self.update_quietly(|state| {
-            state.accounts.entry(peer).and_modify(|account| account.since = Instant::now());
+            state.accounts.entry(peer).and_modify(|account| account.last_progress = Instant::now());
         });
     }
 
-    /// Waits until `peer` may get another answer. The read of a single key `is_quick`, and usually
-    /// needs no turn.
+    /// Waits until `peer` may get another answer, or fails after [`WAIT_TIMEOUT`]. A request that
+    /// `is_quick`, such as the read of a single key, usually needs no turn and gets `None`.
     pub async fn turn_for_answer(
         &self,
         peer: Peer,
         is_quick: bool,
     ) -> Result<Option<Turn<'_>>, Status> {
-        let is_free = |state: &State| state.unread(peer) == 0 && state.total < OF_ALL + RESERVE;
+        let is_free =
+            |state: &State| state.unread(peer) == 0 && state.total < TOTAL_LIMIT + RESERVE;
         if is_quick && is_free(&self.state.borrow()) {
             return Ok(None);
         }
@@ -191,19 +204,19 @@ impl Backlog {
                 }
             }
         };
-        timeout(PATIENCE, turn)
+        timeout(WAIT_TIMEOUT, turn)
             .await
             .map_err(|_| Status::resource_exhausted("clients have not yet read earlier responses"))
     }
 
     /// Waits until there is room for another response. Keep the result until that one is counted.
     pub async fn turn(&self, peer: Peer) -> Turn<'_> {
-        let (mut changes, mut waiting) = (self.state.subscribe(), None::<Waiting<'_>>);
+        let (mut changes, mut queue_entry) = (self.state.subscribe(), None::<QueueEntry<'_>>);
         loop {
             let worker = self.workers.acquire().await.ok();
-            let (place, mut has_room) = (waiting.as_ref().map(|it| it.place), false);
+            let (position, mut has_room) = (queue_entry.as_ref().map(|it| it.position), false);
             self.update_quietly(|state| {
-                has_room = state.has_room(peer, place);
+                has_room = state.has_room(peer, position);
                 state.in_progress += usize::from(has_room);
             });
             if has_room {
@@ -211,14 +224,19 @@ impl Backlog {
             }
             drop(worker);
 
-            let place = Some(waiting.get_or_insert_with(|| Waiting::new(self, peer)).place);
-            while timeout(TICK, changes.wait_for(|it| it.has_room(peer, place))).await.is_err() {
+            let position =
+                Some(queue_entry.get_or_insert_with(|| QueueEntry::new(self, peer)).position);
+            while timeout(CHECK_INTERVAL, changes.wait_for(|it| it.has_room(peer, position)))
+                .await
+                .is_err()
+            {
                 self.update_quietly(State::close_slow_connections);
             }
         }
     }
 
-    /// Counts an answer of this many `bytes` for `peer`. Pass the encoded response to [`until_sent`].
+    /// Counts an answer of this many `bytes` for `peer`. Pass the encoded response to
+    /// [`until_sent`].
     pub fn count_answer<A>(self: &Arc<Self>, peer: Peer, bytes: usize, answer: A) -> Response<A> {
         let mut response = Response::new(answer);
         if let Some(unread) = self.count(peer, bytes, bytes) {
@@ -232,21 +250,28 @@ impl Backlog {
         self.count(peer, bytes, 0)
     }
 
-    fn count(self: &Arc<Self>, peer: Peer, bytes: usize, answer: usize) -> Option<Arc<Unread>> {
-        if bytes < SMALL {
+    /// Adds `bytes` to the unread bytes of `peer` until the result is dropped. Returns `None` for a
+    /// response that is too small to count.
+    fn count(
+        self: &Arc<Self>,
+        peer: Peer,
+        bytes: usize,
+        answer_bytes: usize,
+    ) -> Option<Arc<Unread>> {
+        if bytes < MIN_COUNTED_BYTES {
             return None;
         }
         self.update_quietly(|state| {
             // The connection may have ended while its response was made.
             let account = state.accounts.entry(peer).or_insert_with(|| Account::new(None));
             if account.unread == 0 {
-                account.since = Instant::now();
+                account.last_progress = Instant::now();
             }
             account.unread += bytes;
-            account.unread_answers += answer;
+            account.unread_answers += answer_bytes;
             state.total += bytes;
         });
-        Some(Arc::new(Unread { backlog: Arc::clone(self), peer, bytes, answer }))
+        Some(Arc::new(Unread { backlog: Arc::clone(self), peer, bytes, answer_bytes }))
     }
 }
 
@@ -272,28 +297,29 @@ impl Drop for Turn<'_> {
 }
 
 /// Keeps a request in the queue until it is dropped.
-struct Waiting<'b> {
+struct QueueEntry<'b> {
     backlog: &'b Backlog,
-    place: Place,
+    position: QueuePosition,
 }
 
-impl<'b> Waiting<'b> {
+impl<'b> QueueEntry<'b> {
+    /// Enters the queue, and closes slow connections to make room.
     fn new(backlog: &'b Backlog, peer: Peer) -> Self {
-        let mut place = Place { has_read: false, arrival: 0 };
+        let mut position = QueuePosition { has_read: false, arrival: 0 };
         backlog.update_quietly(|state| {
-            state.places_given += 1;
+            state.arrivals += 1;
             let has_read = state.accounts.get(&peer).is_some_and(|account| account.has_read);
-            place = Place { has_read, arrival: state.places_given };
-            state.queue.insert(place);
+            position = QueuePosition { has_read, arrival: state.arrivals };
+            state.queue.insert(position);
             state.close_slow_connections();
         });
-        Self { backlog, place }
+        Self { backlog, position }
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
-        self.backlog.state.send_if_modified(|state| state.queue.remove(&self.place));
+        self.backlog.state.send_if_modified(|state| state.queue.remove(&self.position));
     }
 }
 
@@ -303,7 +329,7 @@ pub struct Unread {
     peer: Peer,
     bytes: usize,
     /// `bytes` for an answer, and 0 for events.
-    answer: usize,
+    answer_bytes: usize,
 }
 
 impl Drop for Unread {
@@ -312,8 +338,8 @@ impl Drop for Unread {
             state.total -= self.bytes;
             state.accounts.entry(self.peer).and_modify(|account| {
                 account.unread -= self.bytes;
-                account.unread_answers -= self.answer;
-                account.has_read |= self.answer > 0;
+                account.unread_answers -= self.answer_bytes;
+                account.has_read |= self.answer_bytes > 0;
             });
         });
     }

@@ -26,7 +26,7 @@ use tonic_prost::ProstCodec;
 use super::{
     access_log::{AccessLog, Line, Logged},
     backlog::{Backlog, counted},
-    listener::{Ends, Peer},
+    listener::{ConnectionInfo, Peer},
     status::{status, too_long},
     tokens::Tokens,
 };
@@ -40,8 +40,8 @@ pub struct Api {
     pub tokens: Arc<Tokens>,
     pub backlog: Arc<Backlog>,
     /// Becomes true when the server ends.
-    pub ending: Receiver<bool>,
-    /// The latest revision, for those who wait for writes.
+    pub is_stopping: Receiver<bool>,
+    /// The latest revision, to which watches subscribe.
     pub revision: Arc<Sender<i64>>,
 }
 
@@ -57,7 +57,7 @@ struct Client {
     api: Api,
     path: String,
     peer: Option<Peer>,
-    /// What the client sends to show which user it is.
+    /// The token with which the client identifies its user.
     token: Option<String>,
 }
 
@@ -65,16 +65,17 @@ impl Client {
     /// Determines the client of a call from its headers.
     fn new(api: Api, call: &http::Request<Body>) -> Self {
         let path = call.uri().path().trim_start_matches('/').to_owned();
-        let peer = call.extensions().get::<Ends>().map(|ends| ends.peer);
+        let peer = call.extensions().get::<ConnectionInfo>().map(|info| info.peer);
         let token = ["token", "authorization"].iter().find_map(|name| call.headers().get(*name));
-        // No user has an empty token.
+        // A token that is not text becomes empty, which matches no user.
         let token = token.map(|token| token.to_str().unwrap_or_default());
         let token = token.map(|token| token.strip_prefix("Bearer ").unwrap_or(token).to_owned());
         Self { api, path, peer, token }
     }
 
-    /// Checks whether the client may send `request`, and writes a line to the access log. Every request passes here before
-    /// it is answered. If the line cannot be written, the request is refused: nobody sees anything that is not in the log.
+    /// Checks whether the client may send `request`, and writes a line to the access log. Every
+    /// request passes here before it is answered. If the line cannot be written, the request is
+    /// refused: nobody sees anything that is not in the log.
     fn admit<Q: Logged>(&self, check: Check<Q>, request: &Q) -> Result<(), Status> {
         let served = &self.api.served;
         let (user, permitted) = match request.credentials() {
@@ -86,7 +87,8 @@ impl Client {
             }
         };
         let permitted = permitted.map_err(|error| match error {
-            // Clients also send their old token when they ask for a new one, so a wrong token only matters here.
+            // Clients also send their old token when they ask for a new one, so a wrong token only
+            // matters here.
             Error::UserEmpty if self.token.is_some() => status(&Error::Token),
             error => status(&error),
         });
@@ -94,10 +96,13 @@ impl Client {
         permitted
     }
 
+    /// Returns the user whose token the client has sent.
     fn user(&self) -> Option<Arc<str>> {
         self.api.tokens.user(self.token.as_deref()?)
     }
 
+    /// Writes a line for `request` to the access log, if there is a log and the request belongs in
+    /// it.
     fn log(
         &self,
         user: Option<&str>,
@@ -144,9 +149,9 @@ impl Call {
         &self.client.path
     }
 
-    /// Returns the answer for a client that may not use this server.
-    pub fn refuse_stranger(&self) -> Option<Reply> {
-        let refusal = self.request.extensions().get::<Ends>()?.refusal.as_deref()?;
+    /// Returns the refusal if the listener has not admitted this client's connection.
+    pub fn refuse_unadmitted(&self) -> Option<Reply> {
+        let refusal = self.request.extensions().get::<ConnectionInfo>()?.refusal.as_deref()?;
         Some(self.client.refuse(Status::permission_denied(refusal)))
     }
 
@@ -157,11 +162,11 @@ impl Call {
 
     /// The URL at which the client has reached this server.
     pub fn own_url(&self) -> Option<String> {
-        self.request.extensions().get::<Ends>().map(|ends| ends.url.to_string())
+        self.request.extensions().get::<ConnectionInfo>().map(|info| info.url.to_string())
     }
 
-    /// Answers a request that writes, or refuses it.
-    pub async fn write<Q, A>(self, check: Check<Q>, answer: Answer<Q, A>) -> Reply
+    /// Like [`Self::read`], for a request that writes. It is refused if the store is read-only.
+    pub async fn write<Q, A>(self, check: Check<Q>, answer: EngineMethod<Q, A>) -> Reply
     where
         Q: prost::Message + Default + Logged + 'static,
         A: prost::Message + Default + 'static,
@@ -169,8 +174,8 @@ impl Call {
         if self.is_writable() { self.read(check, answer).await } else { self.refuse() }
     }
 
-    /// Answers a request that `check` permits.
-    pub async fn read<Q, A>(self, check: Check<Q>, answer: Answer<Q, A>) -> Reply
+    /// Answers a request with a method of the engine, if `check` permits the request.
+    pub async fn read<Q, A>(self, check: Check<Q>, answer: EngineMethod<Q, A>) -> Reply
     where
         Q: prost::Message + Default + Logged + 'static,
         A: prost::Message + Default + 'static,
@@ -181,7 +186,8 @@ impl Call {
         self.answer(check, answer).await
     }
 
-    /// Answers a request that `check` permits, with more than the store.
+    /// Like [`Self::read`], for an `answer` that needs the whole [`Api`]. A writable store also
+    /// enforces etcd's limit on the size of a message.
     pub async fn answer<Q, A>(
         self,
         check: Check<Q>,
@@ -192,11 +198,13 @@ impl Call {
         A: prost::Message + Default + 'static,
     {
         /// How much longer than its largest write a message to etcd may be.
-        const OVERHEAD: usize = 512 << 10;
+        const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
         let served = &self.client.api.served;
-        let limit =
-            served.is_writable().then(|| served.max_request_bytes().saturating_add(OVERHEAD));
-        let method = Read { client: self.client, check, answer: Arc::new(answer) };
+        let limit = served
+            .is_writable()
+            .then(|| served.max_request_bytes().saturating_add(GRPC_OVERHEAD_BYTES));
+
+        let method = UnaryMethod { client: self.client, check, answer: Arc::new(answer) };
         let mut grpc = Grpc::new(ProstCodec::default()).apply_max_message_size_config(limit, None);
         let reply = grpc.unary(method, self.request).await;
         let refusal =
@@ -204,23 +212,29 @@ impl Call {
         refusal.map_or(reply, Status::into_http)
     }
 
-    /// Answers a request that `check` permits with a stream, which holds about `buffered` bytes if the client does not read.
+    /// Answers a request that `check` permits with a stream, which holds about `buffered_bytes`
+    /// bytes if the client does not read.
     pub async fn stream<Q, A>(
         self,
         check: Check<Q>,
-        buffered: usize,
+        buffered_bytes: usize,
         answer: fn(Api, Q) -> Answers<A>,
     ) -> Reply
     where
         Q: prost::Message + Default + Logged + 'static,
         A: prost::Message + Default + 'static,
     {
-        let method = Stream { client: self.client, check, buffered, answer };
+        let method = StreamingMethod { client: self.client, check, buffered_bytes, answer };
         Grpc::new(ProstCodec::default()).server_streaming(method, self.request).await
     }
 
-    /// Answers a stream of requests, which `check` permits, with a stream.
-    pub fn converse<Q, A>(self, check: Check<Q>, answer: fn(Conversation<Q>) -> Answers<A>) -> Reply
+    /// Answers a stream of requests with a stream of responses. `answer` applies `check` to each
+    /// request through [`RequestStream::admit`].
+    pub fn bidi_stream<Q, A>(
+        self,
+        check: Check<Q>,
+        answer: fn(RequestStream<Q>) -> Answers<A>,
+    ) -> Reply
     where
         Q: prost::Message + Default + 'static,
         A: prost::Message + Default + 'static,
@@ -229,9 +243,10 @@ impl Call {
         let (backlog, peer) = (Arc::clone(&client.api.backlog), client.peer);
         let decoder = ProstCodec::<A, Q>::default().decoder();
         let requests = Streaming::new_request(decoder, request.into_body(), None, None);
-        let answers = answer(Conversation { client, check, requests });
+        let answers = answer(RequestStream { client, check, requests });
 
-        // tonic's encoder would keep a buffer of the largest response for as long as the stream lasts.
+        // tonic's encoder would keep a buffer of the largest response for as long as the stream
+        // lasts.
         let frames = answers.chain(once(Err(Status::ok("")))).map(move |answer| match answer {
             Ok(answer) => {
                 let bytes = encode(&answer)?;
@@ -275,16 +290,16 @@ fn encode(message: &impl prost::Message) -> Result<Bytes, Status> {
 }
 
 /// A stream of requests.
-pub struct Conversation<Q> {
+pub struct RequestStream<Q> {
     client: Client,
     check: Check<Q>,
     requests: Streaming<Q>,
 }
 
-/// A request that was not checked yet. See [`Conversation::admit`].
+/// A request that was not checked yet. See [`RequestStream::admit`].
 pub struct Unchecked<Q>(Q);
 
-impl<Q: Logged + Send + Sync + 'static> Conversation<Q> {
+impl<Q: Logged + Send + Sync + 'static> RequestStream<Q> {
     /// The state that all calls share.
     pub fn api(&self) -> &Api {
         &self.client.api
@@ -313,20 +328,20 @@ impl<Q: Logged + Send + Sync + 'static> Conversation<Q> {
 
 impl Api {
     /// Waits until the server ends.
-    pub fn end(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut ending = self.ending.clone();
+    pub fn shutdown(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut is_stopping = self.is_stopping.clone();
         async move {
             // It fails if the sender is gone, which also means the end.
-            let _ = ending.wait_for(|ending| *ending).await;
+            let _ = is_stopping.wait_for(|is_stopping| *is_stopping).await;
         }
     }
 
-    /// Wakes those who wait for writes, if there were any.
-    pub fn tell(&self) {
+    /// Wakes the watches if the revision has advanced.
+    pub fn publish_revision(&self) {
         let revision = self.served.revision();
-        self.revision.send_if_modified(|known| {
-            let is_new = revision > *known;
-            *known = revision.max(*known);
+        self.revision.send_if_modified(|published| {
+            let is_new = revision > *published;
+            *published = revision.max(*published);
             is_new
         });
     }
@@ -336,34 +351,34 @@ impl Api {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let (result, received) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     // As a trait object, the work needs only one compiled copy of tokio's task.
-    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(result.send(work())));
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(sender.send(work())));
     tokio::task::spawn_blocking(work);
-    received.await.map_err(|_| Status::internal("this request failed because of a bug in etcdsnap"))
+    receiver.await.map_err(|_| Status::internal("this request failed because of a bug in etcdsnap"))
 }
 
 /// A function of the engine that answers a request.
-type Answer<Q, A> = fn(&Served, &Q) -> Result<A, Error>;
+type EngineMethod<Q, A> = fn(&Served, &Q) -> Result<A, Error>;
 
 /// The future answer to a request.
-type Answering<A> = Pin<Box<dyn Future<Output = Result<Response<A>, Status>> + Send>>;
+type ResponseFuture<A> = Pin<Box<dyn Future<Output = Result<Response<A>, Status>> + Send>>;
 
-/// What answers a request, with all that calls share.
-type Work<Q, A> = dyn Fn(&Api, &Q) -> Result<A, Status> + Send + Sync;
+/// A function that answers a request with the help of the shared state.
+type Handler<Q, A> = dyn Fn(&Api, &Q) -> Result<A, Status> + Send + Sync;
 
 /// A method that answers a request with a message.
-struct Read<Q, A> {
+struct UnaryMethod<Q, A> {
     client: Client,
     check: Check<Q>,
-    answer: Arc<Work<Q, A>>,
+    answer: Arc<Handler<Q, A>>,
 }
 
 impl<Q: Logged + Send + Sync + 'static, A: prost::Message + 'static> UnaryService<Q>
-    for Read<Q, A>
+    for UnaryMethod<Q, A>
 {
     type Response = A;
-    type Future = Answering<A>;
+    type Future = ResponseFuture<A>;
 
     fn call(&mut self, request: Request<Q>) -> Self::Future {
         let (client, check, answer) = (self.client.clone(), self.check, Arc::clone(&self.answer));
@@ -376,7 +391,8 @@ impl<Q: Logged + Send + Sync + 'static, A: prost::Message + 'static> UnaryServic
                 answer(&client.api, &request)
             };
             let answer = if is_quick { work() } else { blocking(work).await? };
-            api.tell();
+            api.publish_revision();
+
             let answer = answer?;
             let bytes = answer.encoded_len();
             let response = api.backlog.count_answer(peer, bytes, answer);
@@ -389,31 +405,31 @@ impl<Q: Logged + Send + Sync + 'static, A: prost::Message + 'static> UnaryServic
 }
 
 /// A method that answers a request with a stream.
-struct Stream<Q, A> {
+struct StreamingMethod<Q, A> {
     client: Client,
     check: Check<Q>,
-    buffered: usize,
+    buffered_bytes: usize,
     answer: fn(Api, Q) -> Answers<A>,
 }
 
-impl<Q, A> ServerStreamingService<Q> for Stream<Q, A>
+impl<Q, A> ServerStreamingService<Q> for StreamingMethod<Q, A>
 where
     Q: Logged + Send + Sync + 'static,
     A: Send + 'static,
 {
     type Response = A;
     type ResponseStream = Answers<A>;
-    type Future = Answering<Answers<A>>;
+    type Future = ResponseFuture<Answers<A>>;
 
     fn call(&mut self, request: Request<Q>) -> Self::Future {
         let (client, check, answer) = (self.client.clone(), self.check, self.answer);
         let (api, request) = (client.api.clone(), request.into_inner());
-        let (peer, buffered) = (client.peer, self.buffered);
+        let (peer, buffered_bytes) = (client.peer, self.buffered_bytes);
         Box::pin(async move {
             let _turn = api.backlog.turn_for_answer(peer, false).await?;
             let request =
                 blocking(move || client.admit(check, &request).map(|()| request)).await??;
-            Ok(api.backlog.count_answer(peer, buffered, answer(api.clone(), request)))
+            Ok(api.backlog.count_answer(peer, buffered_bytes, answer(api.clone(), request)))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Service Cluster: lists members.
+//! etcd's Cluster service, which lists members.
 
 use etcdsnap_engine::{pb::rpcpb::Nothing, serve::access};
 
@@ -11,7 +11,8 @@ use super::{
 pub async fn answer(method: &str, call: Call) -> Reply {
     match method {
         "MemberList" => {
-            // Clients that follow the list would otherwise go on to the real cluster.
+            // Every member gets this server's URL. Clients that follow the list would otherwise
+            // connect to the real cluster.
             let urls = Vec::from_iter(call.own_url());
             let list = move |api: &Api, _: &Nothing| {
                 let mut list = api.served.members().map_err(|error| status(&error))?;

@@ -23,25 +23,27 @@ use tonic::transport::server::Connected;
 use super::{
     authority::WithAuthority,
     backlog::{Backlog, PROGRESS_BYTES},
-    listener::{Accepted, Bytes, Ends, Listener},
+    listener::{Accepted, ByteStream, ConnectionInfo, Listener},
 };
 
 /// Maximum number of open connections. Later ones wait until another ends.
-const MOST: usize = 2_000;
-/// How long a client may take for its first byte, for the TLS handshake, and then for the text at the start of a connection.
-const PATIENCE: Duration = Duration::from_secs(10);
+const MAX_CONNECTIONS: usize = 2_000;
+/// How long a client may take for its first byte, for the TLS handshake, and then for the HTTP/2
+/// preface.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A connection of a client.
 pub struct Connection {
-    bytes: WithAuthority<Box<dyn Bytes>>,
-    ends: Ends,
+    bytes: WithAuthority<Box<dyn ByteStream>>,
+    info: ConnectionInfo,
     backlog: Arc<Backlog>,
     /// Completes when the backlog closes this connection, and is `None` from then on.
     closed: Option<oneshot::Receiver<()>>,
     /// The bytes that were sent since the last report to the backlog.
     sent: usize,
     /// Makes room for another connection when this one ends.
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Returns the scheme of the server's URL.
@@ -57,9 +59,9 @@ pub fn accept(
 ) -> ReceiverStream<io::Result<Connection>> {
     let (sender, connections) = mpsc::channel(1);
     tokio::spawn(async move {
-        let places = Arc::new(Semaphore::new(MOST));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
-            let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+            let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = sender.closed() => return,
@@ -68,42 +70,45 @@ pub fn accept(
                 // A slow handshake must not delay other clients.
                 Ok(accepted) => {
                     let backlog = Arc::clone(&backlog);
-                    tokio::spawn(agree(accepted, place, tls.clone(), backlog, sender.clone()));
+                    tokio::spawn(handshake(accepted, permit, tls.clone(), backlog, sender.clone()));
                 }
                 // For example, too many files are open. The next attempt may succeed.
-                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             }
         }
     });
     ReceiverStream::new(connections)
 }
 
-/// Performs the TLS handshake, and passes the connection to the server.
-async fn agree(
+/// Identifies the client, performs the TLS handshake, waits for the HTTP/2 preface, and passes the
+/// connection to the server. The connection is dropped if a step fails or times out.
+async fn handshake(
     accepted: Accepted,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     tls: Option<TlsAcceptor>,
     backlog: Arc<Backlog>,
     sender: Sender<io::Result<Connection>>,
 ) {
-    let identified = tokio::time::timeout(PATIENCE, accepted.identify(scheme(tls.as_ref())));
-    let Ok(Ok((stream, ends))) = identified.await else { return };
-    let bytes: Box<dyn Bytes> = match tls {
+    let identified =
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted.identify(scheme(tls.as_ref())));
+    let Ok(Ok((stream, info))) = identified.await else { return };
+    let bytes: Box<dyn ByteStream> = match tls {
         None => stream,
-        Some(tls) => match tokio::time::timeout(PATIENCE, tls.accept(stream)).await {
+        Some(tls) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
             Ok(Ok(stream)) => Box::new(stream),
             // The client learns the reason from TLS.
             Ok(Err(_)) | Err(_) => return,
         },
     };
     let mut bytes = WithAuthority::new(bytes);
-    // A client that does not begin must not keep its place.
-    if !matches!(tokio::time::timeout(PATIENCE, bytes.begin()).await, Ok(Ok(()))) {
+    // A client that sends no preface must not keep its permit.
+    if !matches!(tokio::time::timeout(HANDSHAKE_TIMEOUT, bytes.read_preface()).await, Ok(Ok(()))) {
         return;
     }
-    let closed = Some(backlog.connect(Some(ends.peer)));
-    let connection = Connection { bytes, ends, backlog, closed, sent: 0, _place: place };
-    // If nobody receives it, the server ends.
+
+    let closed = Some(backlog.connect(Some(info.peer)));
+    let connection = Connection { bytes, info, backlog, closed, sent: 0, _permit: permit };
+    // This only fails if the server is stopping.
     let _ = sender.send(Ok(connection)).await;
 }
 
@@ -117,21 +122,22 @@ impl Connection {
         }
     }
 
+    /// Reports progress to the backlog after every [`PROGRESS_BYTES`], and returns `bytes`.
     fn count_sent(&mut self, bytes: usize) -> usize {
         self.sent += bytes;
         if self.sent >= PROGRESS_BYTES {
             self.sent = 0;
-            self.backlog.record_progress(Some(self.ends.peer));
+            self.backlog.record_progress(Some(self.info.peer));
         }
         bytes
     }
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Ends;
+    type ConnectInfo = ConnectionInfo;
 
-    fn connect_info(&self) -> Ends {
-        self.ends.clone()
+    fn connect_info(&self) -> ConnectionInfo {
+        self.info.clone()
     }
 }
 

@@ -5,29 +5,32 @@
 use etcdsnap_engine::pb::rpcpb::WatchResponse;
 use prost::Message as _;
 
-/// Responses with more bytes are split: etcd's largest request, with what surrounds it.
-const MOST_BYTES: usize = 2 << 20;
+/// Responses of this size or more are split. It is etcd's largest request plus its overhead.
+const MAX_RESPONSE_BYTES: usize = 2 << 20;
 /// How many bytes the tag and the length of an event need at most.
-const HEAD_BYTES: usize = 6;
+const EVENT_HEADER_BYTES: usize = 6;
 
 /// Splits `response` between its events. Each part has at least one.
 pub fn fragments(mut response: WatchResponse) -> Vec<WatchResponse> {
-    if response.encoded_len() < MOST_BYTES || response.events.len() < 2 {
+    if response.encoded_len() < MAX_RESPONSE_BYTES || response.events.len() < 2 {
         return vec![response];
     }
+
     let events = std::mem::take(&mut response.events);
     let empty = WatchResponse { fragment: true, ..response };
     let mut parts = Vec::new();
     let (mut part, mut bytes) = (empty.clone(), empty.encoded_len());
     for event in events {
-        let own = event.encoded_len().saturating_add(HEAD_BYTES);
-        if !part.events.is_empty() && bytes.saturating_add(own) >= MOST_BYTES {
+        let event_bytes = event.encoded_len().saturating_add(EVENT_HEADER_BYTES);
+        if !part.events.is_empty() && bytes.saturating_add(event_bytes) >= MAX_RESPONSE_BYTES {
             parts.push(std::mem::replace(&mut part, empty.clone()));
             bytes = empty.encoded_len();
         }
-        bytes = bytes.saturating_add(own);
+        bytes = bytes.saturating_add(event_bytes);
         part.events.push(event);
     }
+
+    // The last part is not marked, which tells the client that the response is complete.
     part.fragment = false;
     parts.push(part);
     parts
@@ -47,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_large_response_is_split_between_events() {
-        let large = MOST_BYTES / 2;
+        let large = MAX_RESPONSE_BYTES / 2;
         let sizes = [large, 10, 10, large, large, 3 * large, 10];
         let parts = fragments(response(&sizes));
         let counts: Vec<_> = parts.iter().map(|part| part.events.len()).collect();
@@ -61,7 +64,7 @@ mod tests {
 
     #[test]
     fn a_single_event_and_a_small_response_stay_whole() {
-        assert_eq!(fragments(response(&[3 * MOST_BYTES])).len(), 1);
+        assert_eq!(fragments(response(&[3 * MAX_RESPONSE_BYTES])).len(), 1);
         assert_eq!(fragments(response(&[10, 10])), [response(&[10, 10])]);
     }
 }

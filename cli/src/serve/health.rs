@@ -1,4 +1,4 @@
-//! gRPC's own service Health, which load balancers and some clients ask.
+//! gRPC's own Health service, which load balancers and some clients call.
 
 use etcdsnap_engine::{
     pb::rpcpb::{HealthResponse, Nothing},
@@ -27,7 +27,7 @@ fn watch(api: Api, _: Nothing) -> Answers<HealthResponse> {
         if sender.send(Ok(SERVING)).await.is_ok() {
             tokio::select! {
                 () = sender.closed() => {}
-                () = api.end() => {}
+                () = api.shutdown() => {}
             }
         }
     });

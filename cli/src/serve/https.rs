@@ -16,9 +16,10 @@ use crate::{
 };
 
 /// How long the server may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the status code of an answer. `certificate` is the file with the server's own certificates.
+/// Requests `path` with a bearer token, and returns the status code. `certificate` is the file with
+/// the server's own certificates, which are the only ones trusted.
 pub fn https_status(
     address: SocketAddr,
     certificate: &Path,
@@ -43,6 +44,6 @@ pub fn https_status(
         http1::send(stream, request).await
     };
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    let (status, _body) = runtime.block_on(async { timeout(PATIENCE, exchange).await })??;
+    let (status, _body) = runtime.block_on(async { timeout(TIMEOUT, exchange).await })??;
     Ok(status)
 }

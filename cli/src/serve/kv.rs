@@ -1,4 +1,4 @@
-//! Service KV: keys.
+//! etcd's KV service, which reads and writes keys.
 
 use etcdsnap_engine::{
     pb::{kvpb::RangeRequest, rpcpb::RangeStreamResponse},
@@ -12,13 +12,13 @@ use super::{
 };
 
 /// About how many bytes of a streamed range wait for a slow client: two parts.
-const BUFFERED: usize = 3 << 20;
+const BUFFERED_BYTES: usize = 3 << 20;
 
 /// Answers a call of `method`.
 pub async fn answer(method: &str, call: Call) -> Reply {
     match method {
         "Range" => call.read(access::range, Served::range).await,
-        "RangeStream" => call.stream(access::range, BUFFERED, range_stream).await,
+        "RangeStream" => call.stream(access::range, BUFFERED_BYTES, range_stream).await,
         "Txn" => call.read(access::txn, Served::txn).await,
         "Put" => call.write(access::put, Served::put).await,
         "DeleteRange" => call.write(access::delete, Served::delete).await,
@@ -27,7 +27,8 @@ pub async fn answer(method: &str, call: Call) -> Reply {
     }
 }
 
-/// Sends keys in parts. A client that stops reading stops the thread that reads them; one that leaves ends it.
+/// Sends keys in parts. A client that stops reading stops the thread that reads them; one that
+/// leaves ends it.
 fn range_stream(api: Api, request: RangeRequest) -> Answers<RangeStreamResponse> {
     let (sender, answers) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {

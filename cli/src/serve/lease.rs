@@ -1,4 +1,4 @@
-//! Service Lease.
+//! etcd's Lease service.
 
 use std::time::Duration;
 
@@ -10,9 +10,11 @@ use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;
 
 use super::{
-    call::{Answers, Api, Call, Conversation, Reply, blocking},
+    call::{Answers, Api, Call, Reply, RequestStream, blocking},
     status::{status, stopped},
 };
+
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Answers a call of `method`.
 pub async fn answer(method: &str, call: Call) -> Reply {
@@ -21,13 +23,13 @@ pub async fn answer(method: &str, call: Call) -> Reply {
         "LeaseLeases" => call.read(access::leases, |served, _: &Nothing| served.leases()).await,
         "LeaseGrant" => call.write(access::user, Served::grant).await,
         "LeaseRevoke" => call.write(access::revoke, Served::revoke).await,
-        "LeaseKeepAlive" if call.is_writable() => call.converse(access::keep_alive, keep_alive),
+        "LeaseKeepAlive" if call.is_writable() => call.bidi_stream(access::keep_alive, keep_alive),
         "LeaseKeepAlive" => call.refuse(),
         _ => call.unknown(),
     }
 }
 
-fn keep_alive(client: Conversation<LeaseKeepAliveRequest>) -> Answers<LeaseKeepAliveResponse> {
+fn keep_alive(client: RequestStream<LeaseKeepAliveRequest>) -> Answers<LeaseKeepAliveResponse> {
     let (sender, answers) = mpsc::channel(1);
     tokio::spawn(async move {
         if let Err(status) = renew(client, &sender).await {
@@ -40,13 +42,13 @@ fn keep_alive(client: Conversation<LeaseKeepAliveRequest>) -> Answers<LeaseKeepA
 
 /// Renews leases until the client leaves or the server ends.
 async fn renew(
-    mut client: Conversation<LeaseKeepAliveRequest>,
+    mut client: RequestStream<LeaseKeepAliveRequest>,
     sender: &Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) -> Result<(), Status> {
-    let mut end = std::pin::pin!(client.api().end());
+    let mut shutdown = std::pin::pin!(client.api().shutdown());
     loop {
         let request = tokio::select! {
-            () = &mut end => return Err(stopped()),
+            () = &mut shutdown => return Err(stopped()),
             request = client.next() => request?,
         };
         let Some(request) = request else { return Ok(()) };
@@ -63,10 +65,10 @@ async fn renew(
 /// Revokes expired leases as often as etcd does, and tells the watches.
 pub async fn expire(api: Api) {
     loop {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
         let served = api.served.clone();
-        // If the file has changed, every request of a client says so.
+        // The error is ignored: if the file has changed, every request of a client reports that.
         let _ = blocking(move || served.expire_leases()).await;
-        api.tell();
+        api.publish_revision();
     }
 }

@@ -11,24 +11,25 @@ use tokio::{
 
 use super::owner;
 
-/// The name of the Unix socket. etcd's clients treat it as a host and a port, and never use a proxy for this host.
+/// The name of the Unix socket. etcd's clients treat it as a host and a port, and never use a proxy
+/// for this host.
 const SOCKET: &str = "localhost:1";
 
 /// Where the server listens.
 #[derive(Clone, Copy, Debug)]
 pub enum Listen<'p> {
-    /// Port 0 is any free one.
+    /// At a TCP address. Port 0 selects a free port.
     Tcp(SocketAddr, Admits),
     /// At a Unix socket in a directory that other users cannot enter.
     PrivateDir(&'p Path),
 }
 
-/// Whose TCP connections are served.
+/// The users whose TCP connections are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admits {
-    /// Those of the user who runs the server, and of root.
+    /// The user who runs the server, and root.
     Owner,
-    /// All. Clients may still need a certificate or a password.
+    /// All users. Clients may still need a certificate or a password.
     Everybody,
 }
 
@@ -49,24 +50,24 @@ impl Serialize for Peer {
     }
 }
 
-/// The two ends of a connection.
+/// The facts about a connection that each of its calls can read.
 #[derive(Clone)]
-pub struct Ends {
+pub struct ConnectionInfo {
     pub peer: Peer,
     /// The URL at which the client has reached this server.
     pub url: Arc<str>,
-    /// Why no call of this client is answered.
+    /// Why all calls of this client are refused, or `None` if it is admitted.
     pub refusal: Option<Arc<str>>,
 }
 
 /// A stream of bytes, encrypted or not.
-pub trait Bytes: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Bytes for T {}
+pub trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
 
 /// A listening socket.
 pub enum Listener {
     Tcp(TcpListener, Admits),
-    /// With the number of connections so far.
+    /// The second field counts the connections so far.
     Unix(UnixListener, u64),
 }
 
@@ -88,7 +89,8 @@ impl Listener {
                 Ok((Self::Tcp(listener, admits), url))
             }
             Listen::PrivateDir(path) => {
-                // The path of a socket has at most 107 bytes, and that of the directory may be longer.
+                // The path of a socket has at most 107 bytes, and that of the directory may be
+                // longer.
                 let dir = File::open(path).with_context(|| path.display().to_string())?;
                 let listener =
                     UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd()))
@@ -112,30 +114,43 @@ impl Listener {
 }
 
 impl Accepted {
-    /// Finds out who the client is.
-    pub async fn identify(self, scheme: &str) -> io::Result<(Box<dyn Bytes>, Ends)> {
+    /// Finds out who the client is. With [`Admits::Owner`], this waits for the client's first
+    /// bytes, and checks which user owns its socket.
+    pub async fn identify(self, scheme: &str) -> io::Result<(Box<dyn ByteStream>, ConnectionInfo)> {
         let (stream, admits) = match self {
             Self::Tcp(stream, admits) => (stream, admits),
             Self::Unix(stream, number) => {
-                let ends =
-                    Ends { peer: Peer::Unix(number), url: socket_url().into(), refusal: None };
-                return Ok((Box::new(stream), ends));
+                let info = ConnectionInfo {
+                    peer: Peer::Unix(number),
+                    url: socket_url().into(),
+                    refusal: None,
+                };
+                return Ok((Box::new(stream), info));
             }
         };
+
         // Sends small responses without delay. If this fails, they are only slower.
         let _ = stream.set_nodelay(true);
-        let (peer, own) = (stream.peer_addr()?, stream.local_addr()?);
+        let (peer, local) = (stream.peer_addr()?, stream.local_addr()?);
         let mut refusal = None;
         if admits == Admits::Owner {
-            // The search reads the table of all sockets, which a silent client is not worth.
+            // The lookup reads the table of all sockets, so skip it for a client that sends
+            // nothing.
             stream.readable().await?;
-            refusal = owner::refusal(peer, own).await;
-            // This fails after a reset, when the client's address may have passed to another socket.
+            refusal = owner::refusal_reason(peer, local).await;
+            // This fails after a reset, when the client's address may have passed to another
+            // socket.
             stream.peer_addr()?;
         }
-        let url = format!("{scheme}://{}", SocketAddr::new(own.ip().to_canonical(), own.port()));
-        let ends = Ends { peer: Peer::Tcp(peer), url: url.into(), refusal: refusal.map(Arc::from) };
-        Ok((Box::new(stream), ends))
+
+        let url =
+            format!("{scheme}://{}", SocketAddr::new(local.ip().to_canonical(), local.port()));
+        let info = ConnectionInfo {
+            peer: Peer::Tcp(peer),
+            url: url.into(),
+            refusal: refusal.map(Arc::from),
+        };
+        Ok((Box::new(stream), info))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Service Maintenance: state, hashes, alarms and snapshots.
+//! etcd's Maintenance service, which provides the status, hashes, alarms and snapshots.
 
 use std::io::{self, Write};
 
@@ -18,7 +18,7 @@ use super::{
 /// Length of the parts of a snapshot in bytes. Clients accept messages up to 4 MiB.
 const PART_BYTES: usize = 256 << 10;
 /// How many parts wait for a slow client.
-const PARTS: usize = 8;
+const BUFFERED_PARTS: usize = 8;
 
 /// Answers a call of `method`.
 pub async fn answer(method: &str, call: Call) -> Reply {
@@ -27,18 +27,19 @@ pub async fn answer(method: &str, call: Call) -> Reply {
         "Alarm" => call.read(access::alarms, Served::alarms).await,
         "Hash" => call.read(access::root, |served, _: &Nothing| served.hash()).await,
         "HashKV" => call.read(access::root, Served::hash_kv).await,
-        "Snapshot" => call.stream(access::root, PARTS * PART_BYTES, snapshot).await,
+        "Snapshot" => call.stream(access::root, BUFFERED_PARTS * PART_BYTES, snapshot).await,
         "Defragment" | "MoveLeader" | "Downgrade" => call.refuse(),
         _ => call.unknown(),
     }
 }
 
-/// Sends a snapshot. A client that stops reading stops the thread that writes; one that leaves ends it.
+/// Sends a snapshot. A client that stops reading stops the thread that writes; one that leaves ends
+/// it.
 fn snapshot(api: Api, _: Nothing) -> Answers<SnapshotResponse> {
-    let (sender, answers) = mpsc::channel(PARTS);
+    let (sender, answers) = mpsc::channel(BUFFERED_PARTS);
     tokio::task::spawn_blocking(move || {
-        let parts = |remaining, version| Parts { sender: &sender, version, remaining };
-        if let Err(error) = api.served.snapshot(parts, &Silent) {
+        let new_writer = |remaining, version| PartWriter { sender: &sender, version, remaining };
+        if let Err(error) = api.served.snapshot(new_writer, &Silent) {
             // The client may be gone.
             let _ = sender.blocking_send(Err(status(&error)));
         }
@@ -47,14 +48,14 @@ fn snapshot(api: Api, _: Nothing) -> Answers<SnapshotResponse> {
 }
 
 /// Sends what is written as parts of a snapshot.
-struct Parts<'s> {
+struct PartWriter<'s> {
     sender: &'s Sender<Result<SnapshotResponse, Status>>,
     version: String,
     /// Bytes of the database that are still to be sent.
     remaining: u64,
 }
 
-impl Write for Parts<'_> {
+impl Write for PartWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let blob = bytes.get(..PART_BYTES).unwrap_or(bytes);
         self.remaining = self.remaining.saturating_sub(blob.len() as u64);

@@ -10,59 +10,72 @@ use super::call::blocking;
 const ROOT: u32 = 0;
 /// The user ID that the kernel shows by default for a user whom this user namespace does not map.
 const OVERFLOW_UID: u32 = 65_534;
-/// The kernel can skip a socket if its table changes between two reads.
+/// The length of a range in `uid_map` that covers every user ID.
+const ALL_UIDS: &str = "4294967295";
+/// How often the owner is looked up. The kernel can skip a socket if its table changes between two
+/// reads.
 const ATTEMPTS: usize = 5;
 
 /// The sockets that were read last, and when that read began. A burst of connections shares one
 /// read, because a busy machine has thousands of sockets.
-static TABLE: Mutex<(Vec<TcpNetEntry>, Option<Instant>)> = Mutex::const_new((Vec::new(), None));
+static SOCKET_TABLE: Mutex<(Vec<TcpNetEntry>, Option<Instant>)> =
+    Mutex::const_new((Vec::new(), None));
 
-/// Returns why the client at `peer`, which is connected to `own`, is refused. This user and root are admitted.
-pub async fn refusal(peer: SocketAddr, own: SocketAddr) -> Option<String> {
-    let mut found = None;
+/// Returns why the client at `peer`, which is connected to `local`, is refused. This user and root
+/// are admitted.
+pub async fn refusal_reason(peer: SocketAddr, local: SocketAddr) -> Option<String> {
+    let mut client_uid = None;
     for _ in 0..ATTEMPTS {
-        found = current_owner(peer, own).await;
-        if found.is_some() {
+        client_uid = current_owner(peer, local).await;
+        if client_uid.is_some() {
             break;
         }
     }
-    let user = rustix::process::geteuid().as_raw();
-    let client = match found.filter(|uid| Some(*uid) != unmapped_uid()) {
-        Some(uid) if uid == user || uid == ROOT => return None,
+
+    let server_uid = rustix::process::geteuid().as_raw();
+    let client = match client_uid.filter(|uid| Some(*uid) != unmapped_uid()) {
+        Some(uid) if uid == server_uid || uid == ROOT => return None,
         Some(uid) => format!("this connection belongs to user ID {uid}"),
         None => "the owner of this connection is unknown".to_owned(),
     };
-    let admitted =
-        if user == ROOT { "root".to_owned() } else { format!("user ID {user} and root") };
+    let admitted = if server_uid == ROOT {
+        "root".to_owned()
+    } else {
+        format!("user ID {server_uid} and root")
+    };
     Some(format!(
         "etcdsnap serves this file only to {admitted}, but {client}; to admit every user, start `etcdsnap serve` with --insecure"
     ))
 }
 
-async fn current_owner(peer: SocketAddr, own: SocketAddr) -> Option<u32> {
+/// Looks up the client's user ID in a table of sockets whose read began after this call did.
+async fn current_owner(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     let asked_at = Some(Instant::now());
-    let (table, read_at) = &mut *TABLE.lock().await;
+    let (table, read_at) = &mut *SOCKET_TABLE.lock().await;
     // An earlier table may show another user's socket with the same address.
     if *read_at <= asked_at {
         let began = Instant::now();
         *table = blocking(all_sockets).await.ok()?;
         *read_at = Some(began);
     }
-    owner(table, peer, own)
+    owner(table, peer, local)
 }
 
-/// A table that cannot be read has no sockets.
+/// Reads the TCP sockets of IPv4 and IPv6, and skips a table that cannot be read.
 fn all_sockets() -> Vec<TcpNetEntry> {
     // A client's IPv6 socket can connect to an IPv4 address.
     [tcp(), tcp6()].into_iter().flatten().flatten().collect()
 }
 
-fn owner(sockets: &[TcpNetEntry], peer: SocketAddr, own: SocketAddr) -> Option<u32> {
-    let plain = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+/// Returns the user ID of the open socket that connects `peer` to `local`. Returns `None` if there
+/// is no such socket, or if several have different owners.
+fn owner(sockets: &[TcpNetEntry], peer: SocketAddr, local: SocketAddr) -> Option<u32> {
+    let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
     let mut owners = sockets
         .iter()
         .filter(|it| {
-            (plain(it.local_address), plain(it.remote_address)) == (plain(peer), plain(own))
+            (canonical(it.local_address), canonical(it.remote_address))
+                == (canonical(peer), canonical(local))
         })
         // A socket that its process has closed has no inode, and can appear to belong to root.
         .filter(|it| it.state == TcpState::Established && it.inode != 0)
@@ -71,10 +84,11 @@ fn owner(sockets: &[TcpNetEntry], peer: SocketAddr, own: SocketAddr) -> Option<u
     owners.all(|other| other == first).then_some(first)
 }
 
-/// Returns the ID that stands for all users outside this user namespace, or `None` if every user is mapped.
+/// Returns the ID that stands for all users outside this user namespace, or `None` if every user is
+/// mapped.
 fn unmapped_uid() -> Option<u32> {
     let maps_everybody = match fs::read_to_string("/proc/self/uid_map") {
-        Ok(map) => map.split_whitespace().nth(2) == Some("4294967295"),
+        Ok(map) => map.split_whitespace().nth(2) == Some(ALL_UIDS),
         // The kernel has no user namespaces.
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
     };
@@ -98,9 +112,9 @@ mod tests {
                 format!("0: {local} {remote} {state} 0:0 0:0 0 {uid} 0 {inode}\n")
             });
             let table = "header\n".to_owned() + &String::from_iter(lines);
-            let [peer, own] = ["127.0.0.1:16", "127.0.0.1:32"].map(|it| it.parse().unwrap());
+            let [peer, local] = ["127.0.0.1:16", "127.0.0.1:32"].map(|it| it.parse().unwrap());
             let sockets = TcpNetEntries::from_read(table.as_bytes(), current_system_info());
-            owner(&sockets.unwrap().0, peer, own)
+            owner(&sockets.unwrap().0, peer, local)
         };
         let (client, server) = ("0100007F:0010", "0100007F:0020");
         let mapped = |address: &str| format!("0000000000000000FFFF0000{address}");
@@ -116,13 +130,13 @@ mod tests {
     #[test]
     fn an_own_connection_is_admitted_until_it_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let own = listener.local_addr().unwrap();
-        let client = TcpStream::connect(own).unwrap();
+        let local = listener.local_addr().unwrap();
+        let client = TcpStream::connect(local).unwrap();
         let (_accepted, peer) = listener.accept().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let refusal = |peer, own| runtime.block_on(refusal(peer, own));
-        assert_eq!(refusal(peer, own), None);
+        let refusal_reason = |peer, local| runtime.block_on(refusal_reason(peer, local));
+        assert_eq!(refusal_reason(peer, local), None);
         client.shutdown(std::net::Shutdown::Both).unwrap();
-        assert!(refusal(peer, own).unwrap().contains("is unknown"));
+        assert!(refusal_reason(peer, local).unwrap().contains("is unknown"));
     }
 }

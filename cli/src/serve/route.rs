@@ -31,7 +31,7 @@ impl Service<http::Request<Body>> for Api {
         let call = Call::new(self.clone(), request);
         let path = call.path().to_owned();
         Box::pin(async move {
-            if let Some(refusal) = call.refuse_stranger() {
+            if let Some(refusal) = call.refuse_unadmitted() {
                 return Ok(refusal);
             }
             let (service, method) = path.rsplit_once('/').unwrap_or_default();

@@ -16,11 +16,11 @@ use super::{
 };
 
 /// How often a silent client is asked whether it is still there.
-const PING: Duration = Duration::from_secs(60);
+const PING_INTERVAL: Duration = Duration::from_secs(60);
 /// How many calls a connection may have open. Clients wait with further ones.
-const STREAMS: u32 = 1_000;
+const MAX_STREAMS: u32 = 1_000;
 /// Time for clients to receive their last responses after a signal.
-const PATIENCE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How the store is served.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub struct Running {
     served: Arc<Served>,
     runtime: Runtime,
     server: JoinHandle<Result<(), Error>>,
-    end: watch::Sender<bool>,
+    stop_sender: watch::Sender<bool>,
 }
 
 impl Running {
@@ -50,7 +50,7 @@ impl Running {
     pub fn start(served: Served, settings: Settings<'_>) -> Result<Self> {
         let tls = settings.tls.map(|tls| tls.acceptor()).transpose()?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let (end, ending) = watch::channel(false);
+        let (stop_sender, is_stopping) = watch::channel(false);
         let (revision, _) = watch::channel(served.revision());
         let served = Arc::new(served);
         let api = Api {
@@ -58,25 +58,26 @@ impl Running {
             log: settings.log.map(Arc::new),
             tokens: Arc::default(),
             backlog: Arc::default(),
-            ending,
+            is_stopping,
             revision: Arc::new(revision),
         };
         if settings.expires_leases {
             served.start_leases()?;
             runtime.spawn(lease::expire(api.clone()));
         }
-        let stop = api.end();
+
+        let stop = api.shutdown();
         let (url, server) = runtime.block_on(async {
             let (listener, url) = Listener::bind(settings.listen, scheme(tls.as_ref())).await?;
             let connections = accept(listener, tls, Arc::clone(&api.backlog));
             let server = Server::builder()
-                .max_concurrent_streams(STREAMS)
-                .http2_keepalive_interval(Some(PING))
-                .http2_keepalive_timeout(Some(PING));
+                .max_concurrent_streams(MAX_STREAMS)
+                .http2_keepalive_interval(Some(PING_INTERVAL))
+                .http2_keepalive_timeout(Some(PING_INTERVAL));
             let server = server.serve_with_incoming_shutdown(api, connections, stop);
             anyhow::Ok((url, tokio::spawn(server)))
         })?;
-        Ok(Self { url, served, runtime, server, end })
+        Ok(Self { url, served, runtime, server, stop_sender })
     }
 
     /// Returns the store.
@@ -84,15 +85,17 @@ impl Running {
         &self.served
     }
 
-    /// Stops the server, and returns what it served. Clients have two seconds to receive their last responses.
+    /// Stops the server, and returns what it served. Clients have two seconds to receive their last
+    /// responses.
     pub fn stop(self) -> Result<Arc<Served>> {
-        self.end.send_replace(true);
-        let ended =
-            self.runtime.block_on(async { tokio::time::timeout(PATIENCE, self.server).await });
+        self.stop_sender.send_replace(true);
+        let result = self
+            .runtime
+            .block_on(async { tokio::time::timeout(SHUTDOWN_TIMEOUT, self.server).await });
         // Threads that still read the file for a client are left behind.
         self.runtime.shutdown_background();
-        if let Ok(ended) = ended {
-            ended?.context("serve")?;
+        if let Ok(result) = result {
+            result?.context("serve")?;
         }
         Ok(self.served)
     }

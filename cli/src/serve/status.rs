@@ -33,7 +33,8 @@ pub fn status(error: &Error) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// Returns etcd's status for a message above the `limit` of gRPC, if `status` is tonic's for that.
+/// Returns etcd's status for a message above the `limit` of gRPC, if `status` is the one that tonic
+/// sends for such a message.
 pub fn too_long(status: &Status, limit: usize) -> Option<Status> {
     let (_, rest) = status.message().split_once("message length too large: found ")?;
     let (bytes, _) = rest.split_once(' ')?;

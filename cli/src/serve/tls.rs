@@ -13,7 +13,7 @@ use crate::tls::{certificates, private_key, provider};
 /// The files of a server with TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct Tls<'p> {
-    /// Its certificate, and those that connect it with a CA.
+    /// Its certificate, followed by any intermediate certificates.
     pub certificate: &'p Path,
     /// Its private key.
     pub key: &'p Path,
@@ -22,7 +22,7 @@ pub struct Tls<'p> {
 }
 
 impl Tls<'_> {
-    /// Reads the files.
+    /// Reads the files, and creates an acceptor for HTTP/2 connections.
     pub fn acceptor(&self) -> Result<TlsAcceptor> {
         let provider = provider();
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -39,6 +39,7 @@ impl Tls<'_> {
                 config.with_client_cert_verifier(verifier.build()?)
             }
         };
+
         let key = private_key(self.key)?;
         let config = config.with_single_cert(certificates(self.certificate)?, key);
         let mut config = config.with_context(|| self.certificate.display().to_string())?;
