@@ -1,4 +1,5 @@
-//! The settings for S3: the library's variables, and where those are silent, the variables and files of the AWS CLI.
+//! The settings for S3: the library's variables, and for settings that those leave unset, the
+//! variables and files of the AWS CLI.
 //!
 //! Source: "Configuration and credential file settings" in the user guide of the AWS CLI.
 
@@ -16,7 +17,7 @@ use object_store::{
     aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum},
 };
 
-use super::{link::Link, settings, variable, variables};
+use super::{link::Connector, settings, variable, variables};
 
 /// What to add to the error of the last source of credentials.
 pub const NO_CREDENTIALS: &str = "; there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with AWS_PROFILE";
@@ -31,7 +32,7 @@ const CREDENTIALS: [(&str, Setting); 6] = [
     ("role_session_name", Setting::RoleSessionName),
 ];
 /// The keys of a profile whose credentials only the AWS CLI can get.
-const FETCHED: [&str; 6] = [
+const UNSUPPORTED_SOURCES: [&str; 6] = [
     "source_profile",
     "credential_source",
     "sso_session",
@@ -40,16 +41,17 @@ const FETCHED: [&str; 6] = [
     "credential_process",
 ];
 
-/// Reads the settings.
-pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
+/// Reads the credentials, region, endpoint and CA bundle. A variable takes precedence over the
+/// profile.
+pub fn builder(mut connector: Connector) -> io::Result<AmazonS3Builder> {
     let mut builder = settings("AWS_").fold(AmazonS3Builder::new(), |builder, (setting, value)| {
         builder.with_config(setting, value)
     });
-    let given = |builder: &AmazonS3Builder, settings: &[Setting]| {
-        settings.iter().find_map(|one| builder.get_config_value(one))
+    let configured = |builder: &AmazonS3Builder, settings: &[Setting]| {
+        settings.iter().find_map(|setting| builder.get_config_value(setting))
     };
     let has_credentials =
-        given(&builder, &[Setting::AccessKeyId, Setting::WebIdentityTokenFile]).is_some();
+        configured(&builder, &[Setting::AccessKeyId, Setting::WebIdentityTokenFile]).is_some();
     let profile = match Profile::read() {
         // A run that has its credentials does not depend on the files.
         Err(_) if has_credentials => Profile::default(),
@@ -61,13 +63,15 @@ pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
             .into_iter()
             .fold(builder, |builder, (setting, value)| builder.with_config(setting, value));
     }
-    if let (None, Some(region)) = (given(&builder, &[Setting::Region]), profile.get("region")) {
+    if let (None, Some(region)) = (configured(&builder, &[Setting::Region]), profile.get("region"))
+    {
         builder = builder.with_region(region);
     }
-    let endpoint = given(&builder, &[Setting::S3Endpoint, Setting::Endpoint]);
-    let endpoint = endpoint.map_or_else(|| profile.endpoint(), |given| Ok(Some(given)))?;
+
+    let endpoint = configured(&builder, &[Setting::S3Endpoint, Setting::Endpoint]);
+    let endpoint = endpoint.map_or_else(|| profile.endpoint(), |url| Ok(Some(url)))?;
     if let Some(endpoint) = endpoint {
-        let allows_http = given(&builder, &[Setting::Client(ClientConfigKey::AllowHttp)])
+        let allows_http = configured(&builder, &[Setting::Client(ClientConfigKey::AllowHttp)])
             .is_some_and(|value| value != "false");
         if endpoint.starts_with("http://") && !allows_http {
             return Err(io::Error::other(format!(
@@ -80,54 +84,60 @@ pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
         }
         builder = builder.with_endpoint(endpoint);
     }
+
     if let Some(bundle) = variable("AWS_CA_BUNDLE").or_else(|| profile.get("ca_bundle")) {
-        let read = crate::tls::certificates(Path::new(&bundle));
-        let read = read.map_err(|error| {
+        let certificates = crate::tls::certificates(Path::new(&bundle));
+        let certificates = certificates.map_err(|error| {
             let message = format!("AWS_CA_BUNDLE or ca_bundle: {error:#}");
             io::Error::other(FlattenedError::new(message, SystemFault::of(error.as_ref())))
         })?;
-        link.authorities =
-            read.iter().map(|one| Certificate::from_der(one)).collect::<Result<_, _>>()?;
+        connector.authorities =
+            certificates.iter().map(|der| Certificate::from_der(der)).collect::<Result<_, _>>()?;
     }
-    let sources = [
+
+    // Without any of these, the library would ask the instance metadata service.
+    let credential_sources = [
         Setting::AccessKeyId,
         Setting::WebIdentityTokenFile,
         Setting::ContainerCredentialsRelativeUri,
         Setting::ContainerCredentialsFullUri,
     ];
-    let may_ask_machine = variable("AWS_EC2_METADATA_DISABLED")
+    let may_use_metadata = variable("AWS_EC2_METADATA_DISABLED")
         .is_none_or(|value| !value.eq_ignore_ascii_case("true"));
-    if given(&builder, &sources).or_else(|| variable("AWS_SKIP_SIGNATURE")).is_none()
-        && !may_ask_machine
+    if configured(&builder, &credential_sources)
+        .or_else(|| variable("AWS_SKIP_SIGNATURE"))
+        .is_none()
+        && !may_use_metadata
     {
         return Err(io::Error::other(format!("AWS_EC2_METADATA_DISABLED is set{NO_CREDENTIALS}")));
     }
-    Ok(builder.with_http_connector(link))
+    Ok(builder.with_http_connector(connector))
 }
 
-/// The same settings with a checksum in each upload.
-pub fn with_checksums(builder: &AmazonS3Builder, has_parts: bool) -> AmazonS3Builder {
+/// Returns the same settings with a SHA-256 checksum in each upload.
+pub fn with_checksums(builder: &AmazonS3Builder, is_multipart: bool) -> AmazonS3Builder {
     let builder = builder.clone().with_checksum_algorithm(Checksum::SHA256);
-    if has_parts {
+    if is_multipart {
         return builder;
     }
-    // Some stores only see the checksum of a single request if this header names it. The library signs only the headers in
-    // its client options, and has no way to add to those that it has read from the variables.
-    let names = HeaderMap::from_iter([(
+    // Some stores only see the checksum of a single request if this header names it. The library
+    // signs only the headers in its client options, and has no way to add to those that it has read
+    // from the variables.
+    let headers = HeaderMap::from_iter([(
         HeaderName::from_static("x-amz-sdk-checksum-algorithm"),
         HeaderValue::from_static("SHA256"),
     )]);
-    let given = variables("AWS_")
+    let client_settings = variables("AWS_")
         .filter_map(|(name, value)| Some((name.strip_prefix("aws_")?.parse().ok()?, value)));
-    let options =
-        given.fold(ClientOptions::new(), |options, (key, value)| options.with_config(key, value));
-    builder.with_client_options(options.with_default_headers(names))
+    let options = client_settings
+        .fold(ClientOptions::new(), |options, (key, value)| options.with_config(key, value));
+    builder.with_client_options(options.with_default_headers(headers))
 }
 
 /// A profile of the AWS CLI.
 #[derive(Default)]
 struct Profile {
-    /// `None` if no variable chooses one.
+    /// The name of the profile, or `None` if no variable chooses one.
     name: Option<String>,
     keys: HashMap<String, Option<String>>,
 }
@@ -143,31 +153,34 @@ impl Profile {
         };
         let (config, credentials) =
             (path("AWS_CONFIG_FILE", "config"), path("AWS_SHARED_CREDENTIALS_FILE", "credentials"));
+
         // Later sections win.
-        let mut found = sections(&config, |title| {
+        let mut sections = read_sections(&config, |title| {
             title == ["profile", name] || (title == [name] && name == "default")
         })?;
-        found.extend(sections(&credentials, |title| title.join(" ") == name)?);
-        if found.is_empty() && name != "default" {
+        sections.extend(read_sections(&credentials, |title| title.join(" ") == name)?);
+        if sections.is_empty() && name != "default" {
             let (config, credentials) = (config.display(), credentials.display());
             return Err(io::Error::other(format!(
                 "AWS_PROFILE selects the profile {name}, which was not found in {config} or {credentials}"
             )));
         }
-        Ok(Self { keys: found.into_iter().flatten().collect(), name: chosen })
+        Ok(Self { keys: sections.into_iter().flatten().collect(), name: chosen })
     }
 
     fn get(&self, key: &str) -> Option<String> {
         self.keys.get(key)?.clone().filter(|value| !value.is_empty())
     }
 
+    /// Returns the profile's credentials. Fails if it uses a source that only the AWS CLI supports.
     fn credentials(&self) -> io::Result<Vec<(Setting, String)>> {
-        // The AWS CLI prefers these sources to the keys beside them, apart from a process.
+        // The AWS CLI prefers these sources to the keys beside them, except for
+        // `credential_process`.
         let has_keys = self.get("aws_access_key_id").is_some();
         let is_used =
             |key: &&str| self.get(key).is_some() && !(has_keys && *key == "credential_process");
         let name = self.name.as_deref().unwrap_or("default");
-        if let Some(key) = FETCHED.into_iter().find(is_used) {
+        if let Some(key) = UNSUPPORTED_SOURCES.into_iter().find(is_used) {
             return Err(io::Error::other(format!(
                 "the profile {name} (AWS_PROFILE) uses {key}, which etcdsnap does not support: run `eval \"$(aws configure export-credentials --profile {name} --format env)\"` first"
             )));
@@ -178,6 +191,7 @@ impl Profile {
             .collect())
     }
 
+    /// Returns the profile's `endpoint_url`. Fails if the profile refers to a `services` section.
     fn endpoint(&self) -> io::Result<Option<String>> {
         match self.get("services") {
             // Without its endpoint, the request would go to Amazon.
@@ -190,11 +204,11 @@ impl Profile {
 }
 
 /// Reads the sections of a file whose titles have the wanted words. A missing file has none.
-fn sections(
+fn read_sections(
     path: &Path,
     is_wanted: impl Fn(&[&str]) -> bool,
 ) -> io::Result<Vec<HashMap<String, Option<String>>>> {
-    let named = |why: String, fault| {
+    let file_error = |why: String, fault| {
         io::Error::other(FlattenedError::new(format!("{}: {why}", path.display()), fault))
     };
     let text = match edited::read_text(path) {
@@ -203,14 +217,16 @@ fn sections(
         {
             return Ok(Vec::new());
         }
-        text => text.map_err(|error| named(error.to_string(), SystemFault::of(&error)))?,
+        text => text.map_err(|error| file_error(error.to_string(), SystemFault::of(&error)))?,
     };
+
     let mut ini = Ini::new_cs();
     // A secret may contain `#` and `;`.
     ini.set_inline_comment_symbols(Some(&[]));
-    let all = ini.read(text).map_err(|why| named(why, None))?;
-    let wanted =
-        all.into_iter().filter(|(title, _)| is_wanted(&Vec::from_iter(title.split_whitespace())));
+    let sections = ini.read(text).map_err(|why| file_error(why, None))?;
+    let wanted = sections
+        .into_iter()
+        .filter(|(title, _)| is_wanted(&Vec::from_iter(title.split_whitespace())));
     Ok(wanted
         .map(|(_, keys)| keys.into_iter().map(|(key, value)| (key.to_lowercase(), value)).collect())
         .collect())

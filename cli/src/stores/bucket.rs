@@ -14,15 +14,15 @@ use object_store::{
 };
 use tokio::runtime::Runtime;
 
-use super::{User, aws, azure, google, link::Link, refusal::Refusal};
+use super::{User, aws, azure, google, link::Connector, refusal::Refusal};
 
 /// How often a request that waits looks for a signal.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The kinds of stores.
 #[derive(Debug)]
 pub enum Kind {
-    /// It has the settings, for a second connection.
+    /// The builder is kept to open a second connection with checksums.
     S3(Box<AmazonS3Builder>),
     Google,
     Azure,
@@ -41,33 +41,36 @@ pub struct Bucket {
 impl Bucket {
     /// Reads the settings for `url`, which has no key. This sends no request.
     pub fn open(url: &str, user: User) -> io::Result<Self> {
-        // This only fails if the ciphers are installed already.
+        // This only fails if a provider is installed already.
         let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
-        let link = Link::new(url, user.warn);
-        let (kind, store): (_, Arc<dyn ObjectStore>) =
-            match url.split_once("://").unwrap_or_default() {
-                ("s3", _) => {
-                    let builder = aws::builder(link)?.with_url(url);
-                    (Kind::S3(Box::new(builder.clone())), Arc::new(builder.build()?))
-                }
-                ("gs", _) => {
-                    let builder = google::builder().with_http_connector(link);
-                    (Kind::Google, Arc::new(builder.with_url(url).build()?))
-                }
-                ("az", _) => (
-                    Kind::Azure,
-                    Arc::new(azure::builder()?.with_http_connector(link).with_url(url).build()?),
-                ),
-                (_, "") => (Kind::Files, Arc::new(LocalFileSystem::new().with_fsync(true))),
-                _ => return Err(io::Error::other("expected an absolute path: file:///…")),
-            };
+        let connector = Connector::new(url, user.warn);
+        let (kind, store): (_, Arc<dyn ObjectStore>) = match url
+            .split_once("://")
+            .unwrap_or_default()
+        {
+            ("s3", _) => {
+                let builder = aws::builder(connector)?.with_url(url);
+                (Kind::S3(Box::new(builder.clone())), Arc::new(builder.build()?))
+            }
+            ("gs", _) => {
+                let builder = google::builder().with_http_connector(connector);
+                (Kind::Google, Arc::new(builder.with_url(url).build()?))
+            }
+            ("az", _) => (
+                Kind::Azure,
+                Arc::new(azure::builder()?.with_http_connector(connector).with_url(url).build()?),
+            ),
+            (_, "") => (Kind::Files, Arc::new(LocalFileSystem::new().with_fsync(true))),
+            _ => return Err(io::Error::other("expected an absolute path: file:///…")),
+        };
         Ok(Self { kind, store, runtime: Runtime::new()?, user })
     }
 
-    /// The same store with a checksum in each upload, which a bucket with Object Lock demands and some others refuse.
-    pub fn with_checksums(&self, has_parts: bool) -> Option<Arc<dyn ObjectStore>> {
+    /// Returns the same store with a checksum in each upload, which a bucket with Object Lock
+    /// demands and some others refuse. Only S3 has this option.
+    pub fn with_checksums(&self, is_multipart: bool) -> Option<Arc<dyn ObjectStore>> {
         let Kind::S3(builder) = &self.kind else { return None };
-        Some(Arc::new(aws::with_checksums(builder, has_parts).build().ok()?))
+        Some(Arc::new(aws::with_checksums(builder, is_multipart).build().ok()?))
     }
 
     pub fn has_stopped(&self) -> bool {
@@ -79,28 +82,28 @@ impl Bucket {
         self.runtime.block_on(async {
             let stopped = async {
                 while !self.has_stopped() {
-                    tokio::time::sleep(POLL).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             };
             tokio::select! {
                 biased;
                 () = stopped => Err(io::Error::other(Interrupted)),
-                answer = request => answer.map_err(|error| self.explained(&error)),
+                answer = request => answer.map_err(|error| self.explain_error(&error)),
             }
         })
     }
 
     /// Describes an object, or returns `None` if it does not exist.
-    pub fn look(&self, key: &Key) -> io::Result<Option<GetResult>> {
+    pub fn head(&self, key: &Key) -> io::Result<Option<GetResult>> {
         if key.filename().is_none() {
             return Ok(None);
         }
-        let ask = |options| self.wait(self.store.get_opts(key, options));
-        let found = match ask(GetOptions::new().with_head(true)) {
-            // The answer to HEAD has no error code. The answer to GET tells wrong credentials from a missing permission, and a
-            // missing bucket from a missing object.
+        let get = |options| self.wait(self.store.get_opts(key, options));
+        let found = match get(GetOptions::new().with_head(true)) {
+            // The answer to HEAD has no error code. The answer to GET tells wrong credentials from
+            // a missing permission, and a missing bucket from a missing object.
             Err(error) if Refusal::of(&error).is_some() => {
-                ask(GetOptions::new().with_range(Some(0..1)))
+                get(GetOptions::new().with_range(Some(0..1)))
             }
             found => found,
         };
@@ -110,27 +113,31 @@ impl Bucket {
         }
     }
 
-    fn explained(&self, error: &object_store::Error) -> io::Error {
+    /// Converts an error of the library into an I/O error that names the root cause, with advice
+    /// where there is some.
+    fn explain_error(&self, error: &object_store::Error) -> io::Error {
         let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
         if let Some(refusal) = causes().find_map(|cause| cause.downcast_ref::<Refusal>()) {
             return io::Error::new(refusal.kind(), refusal.clone());
         }
+
         // The text of the library has all its own causes, but not those of the HTTP client.
-        let (mut text, root) =
+        let (mut text, root_cause) =
             (error.to_string(), causes().last().map(ToString::to_string).unwrap_or_default());
         let request =
             text.split_once("Error performing ").and_then(|(_, rest)| rest.split_once(" in "));
         let is_unanswered = causes().any(|cause| cause.is::<HttpError>());
         if let Some((request, _)) = request.filter(|_| is_unanswered) {
-            text = format!("{request} failed: {root}");
-        } else if !text.contains(&root) {
-            text = format!("{text}: {root}");
+            text = format!("{request} failed: {root_cause}");
+        } else if !text.contains(&root_cause) {
+            text = format!("{text}: {root_cause}");
         }
+
         let advice = match &self.kind {
-            Kind::S3(_) if root.contains("UnknownIssuer") => {
+            Kind::S3(_) if root_cause.contains("UnknownIssuer") => {
                 "; pass the object store's CA certificate with AWS_CA_BUNDLE"
             }
-            _ if root.contains("UnknownIssuer") => {
+            _ if root_cause.contains("UnknownIssuer") => {
                 "; pass the object store's CA certificate with SSL_CERT_FILE"
             }
             Kind::S3(_) if text.contains("/latest/api/token") => aws::NO_CREDENTIALS,
@@ -139,6 +146,7 @@ impl Bucket {
             }
             _ => "",
         };
+
         let is_missing = matches!(error, object_store::Error::NotFound { .. });
         let kind = if is_missing { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
         // A failed connection has its own advice.

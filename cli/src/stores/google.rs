@@ -7,10 +7,10 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as Setting};
 
 use super::{settings, variable};
 
-/// Reads the settings.
+/// Reads the settings from `SERVICE_ACCOUNT` and the `GOOGLE_*` variables.
 pub fn builder() -> GoogleCloudStorageBuilder {
     let account = variable("SERVICE_ACCOUNT").map(|path| (Setting::ServiceAccount, path));
-    let (mut accounts, mut all): (Vec<_>, Vec<_>) = account
+    let (mut accounts, mut other_settings): (Vec<_>, Vec<_>) = account
         .into_iter()
         .chain(settings("GOOGLE_"))
         .partition(|(setting, _)| *setting == Setting::ServiceAccount);
@@ -18,13 +18,16 @@ pub fn builder() -> GoogleCloudStorageBuilder {
     // The library reads only plain UTF-8, so it gets the file's text. It gets the path if it has to
     // report that the file is unreadable, or that there are two keys.
     if let Some((_, path)) = accounts.pop() {
-        let has_key = all.iter().any(|(setting, _)| *setting == Setting::ServiceAccountKey);
-        all.push(match edited::read_text(Path::new(&path)) {
+        let has_key =
+            other_settings.iter().any(|(setting, _)| *setting == Setting::ServiceAccountKey);
+        other_settings.push(match edited::read_text(Path::new(&path)) {
             Ok(key) if !has_key => (Setting::ServiceAccountKey, key),
             _ => (Setting::ServiceAccount, path),
         });
     }
-    all.into_iter().fold(GoogleCloudStorageBuilder::new(), |builder, (setting, value)| {
-        builder.with_config(setting, value)
-    })
+    other_settings
+        .into_iter()
+        .fold(GoogleCloudStorageBuilder::new(), |builder, (setting, value)| {
+            builder.with_config(setting, value)
+        })
 }

@@ -1,7 +1,8 @@
 //! Gives the engine access to S3, Google Cloud Storage and Azure.
 //!
-//! `aws`, `azure` and `google` read the settings, `bucket` sends requests and waits for them, and `upload` writes an object. `link` lies
-//! between the library and the network, and adds what the library lacks. Start at `bucket`.
+//! `aws`, `azure` and `google` read the settings, `bucket` sends requests and waits for them, and
+//! `upload` writes an object. `link` lies between the `object_store` crate ("the library") and the
+//! network, and adds what the library lacks. Start at `bucket`.
 
 mod aws;
 mod azure;
@@ -28,9 +29,10 @@ use etcdsnap_engine::{
 use object_store::{GetOptions, ListResult, ObjectMeta, ObjectStoreExt as _, path::Path as Key};
 use tokio_stream::StreamExt as _;
 
-use self::{bucket::Bucket, upload::Writing};
+use self::{bucket::Bucket, upload::ObjectWriter};
 
-/// How the stores reach the user.
+/// The link to the user interface: the flag for cancellation, and the function that prints
+/// warnings.
 #[derive(Clone, Debug)]
 pub struct User {
     /// Whether a signal has asked the program to end.
@@ -42,36 +44,40 @@ pub struct User {
 #[derive(Debug)]
 pub struct Buckets {
     user: User,
-    known: Mutex<HashMap<String, Arc<Bucket>>>,
+    opened: Mutex<HashMap<String, Arc<Bucket>>>,
 }
 
 impl Buckets {
     pub fn new(user: User) -> Self {
-        Self { user, known: Mutex::default() }
+        Self { user, opened: Mutex::default() }
     }
 
-    /// Returns the bucket of `url`, and the name of the object or prefix in it.
-    fn object(&self, url: &Path) -> io::Result<(Arc<Bucket>, Key)> {
+    /// Returns the bucket of `url`, which is opened on first use, and the name of the object or
+    /// prefix in it.
+    fn resolve(&self, url: &Path) -> io::Result<(Arc<Bucket>, Key)> {
         let (scheme, rest) = url.to_str().and_then(|url| url.split_once("://")).unwrap_or_default();
         let (name, key) = rest.split_once('/').unwrap_or((rest, ""));
-        let key = Key::parse(key).map_err(|_| io::Error::other(listing::UNUSABLE))?;
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = Key::parse(key).map_err(|_| io::Error::other(listing::UNUSABLE_KEY))?;
+
+        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
         let url = format!("{scheme}://{name}");
-        if let Some(bucket) = known.get(&url) {
+        if let Some(bucket) = opened.get(&url) {
             return Ok((Arc::clone(bucket), key));
         }
         let bucket = Arc::new(Bucket::open(&url, self.user.clone())?);
-        known.insert(url, Arc::clone(&bucket));
+        opened.insert(url, Arc::clone(&bucket));
         Ok((bucket, key))
     }
 
-    fn below(&self, url: &Path) -> io::Result<(ListResult, Key)> {
-        let (bucket, prefix) = self.object(url)?;
+    /// Lists the objects and prefixes directly below `url`. Also returns the prefix of `url`
+    /// itself.
+    fn list_prefix(&self, url: &Path) -> io::Result<(ListResult, Key)> {
+        let (bucket, prefix) = self.resolve(url)?;
         Ok((bucket.wait(bucket.store.list_with_delimiter(Some(&prefix)))?, prefix))
     }
 }
 
-fn stored(url: &Path, meta: &ObjectMeta) -> Stored {
+fn describe_object(url: &Path, meta: &ObjectMeta) -> Stored {
     Stored {
         path: url.into(),
         bytes: meta.size,
@@ -81,65 +87,65 @@ fn stored(url: &Path, meta: &ObjectMeta) -> Stored {
 
 impl Stores for Buckets {
     fn find(&self, url: &Path) -> io::Result<Option<Stored>> {
-        let (bucket, key) = self.object(url)?;
-        Ok(bucket.look(&key)?.map(|found| stored(url, &found.meta)))
+        let (bucket, key) = self.resolve(url)?;
+        Ok(bucket.head(&key)?.map(|found| describe_object(url, &found.meta)))
     }
 
     fn open(&self, url: &Path) -> io::Result<Arc<dyn ReadAt>> {
-        let (bucket, key) = self.object(url)?;
+        let (bucket, key) = self.resolve(url)?;
         let missing = || io::Error::new(io::ErrorKind::NotFound, "no such object");
-        let meta = bucket.look(&key)?.ok_or_else(missing)?.meta;
-        Ok(Arc::new(Reading { bucket, key, meta }))
+        let meta = bucket.head(&key)?.ok_or_else(missing)?.meta;
+        Ok(Arc::new(ObjectReader { bucket, key, meta }))
     }
 
     fn list(&self, url: &Path) -> io::Result<Vec<Stored>> {
-        let (listed, prefix) = self.below(url)?;
+        let (listed, prefix) = self.list_prefix(url)?;
         // Web consoles create an empty object with the name of the prefix.
         let listed = listed.objects.iter().filter(|meta| meta.location != prefix);
         Ok(listed
-            .filter_map(|meta| Some(stored(&url.join(meta.location.filename()?), meta)))
+            .filter_map(|meta| Some(describe_object(&url.join(meta.location.filename()?), meta)))
             .collect())
     }
 
     fn folders(&self, url: &Path) -> io::Result<Vec<PathBuf>> {
-        let listed = self.below(url)?.0.common_prefixes;
+        let listed = self.list_prefix(url)?.0.common_prefixes;
         Ok(listed.iter().filter_map(|folder| Some(url.join(folder.filename()?))).collect())
     }
 
     fn create(&self, url: &Path) -> io::Result<Box<dyn Upload>> {
         // The library has no other way to keep the backups of file:// private.
         rustix::process::umask(0o077.into());
-        let (bucket, key) = self.object(url)?;
-        Ok(Box::new(Writing::new(bucket, key)?))
+        let (bucket, key) = self.resolve(url)?;
+        Ok(Box::new(ObjectWriter::new(bucket, key)?))
     }
 
     fn create_exclusively(&self, url: &Path, bytes: &[u8]) -> io::Result<bool> {
-        let (bucket, key) = self.object(url)?;
-        Writing::new(bucket, key)?.exclusively(bytes)
+        let (bucket, key) = self.resolve(url)?;
+        ObjectWriter::new(bucket, key)?.put_exclusively(bytes)
     }
 
     fn delete(&self, url: &Path) -> io::Result<()> {
-        self.object(url).and_then(|(bucket, key)| bucket.wait(bucket.store.delete(&key)))
+        self.resolve(url).and_then(|(bucket, key)| bucket.wait(bucket.store.delete(&key)))
     }
 
     fn delete_many(&self, urls: &[PathBuf]) -> io::Result<()> {
         let Some(first) = urls.first() else { return Ok(()) };
-        let bucket = self.object(first)?.0;
+        let bucket = self.resolve(first)?.0;
         let keys =
-            urls.iter().map(|url| Ok(self.object(url)?.1)).collect::<io::Result<Vec<_>>>()?;
+            urls.iter().map(|url| Ok(self.resolve(url)?.1)).collect::<io::Result<Vec<_>>>()?;
         let deleted = bucket.store.delete_stream(Box::pin(tokio_stream::iter(keys).map(Ok)));
         bucket.wait(deleted.collect::<Result<Vec<_>, _>>()).map(drop)
     }
 }
 
-/// One version of an object.
-struct Reading {
+/// Reads one version of an object. A read fails if the object's ETag has changed.
+struct ObjectReader {
     bucket: Arc<Bucket>,
     key: Key,
     meta: ObjectMeta,
 }
 
-impl ReadAt for Reading {
+impl ReadAt for ObjectReader {
     fn size(&self) -> u64 {
         self.meta.size
     }
@@ -154,13 +160,14 @@ impl ReadAt for Reading {
     }
 }
 
-/// The value of a variable. Like the tools of the providers, this takes an empty one for none.
+/// Returns the value of an environment variable. As in the providers' tools, an empty one counts as
+/// unset.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// The variables that begin with `prefix`, with their names in lower case, as the library parses them. Its own `from_env`
-/// would also take the empty ones.
+/// The variables that begin with `prefix`, with their names in lower case, as the library parses
+/// them. Its own `from_env` would also take the empty ones.
 fn variables(prefix: &str) -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(move |(name, _)| {
         let name = name.to_str().filter(|name| name.starts_with(prefix))?;

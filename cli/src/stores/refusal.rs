@@ -6,10 +6,10 @@ use std::{fmt, io};
 
 use hyper::{HeaderMap, StatusCode};
 
-use super::listing::text_of;
+use super::listing::element_text;
 
 /// The codes for failed authentication, as opposed to a missing permission.
-const STRANGER: [&str; 9] = [
+const UNAUTHENTICATED: [&str; 9] = [
     "AuthenticationFailed",
     "ExpiredToken",
     "InvalidAccessKeyId",
@@ -22,10 +22,13 @@ const STRANGER: [&str; 9] = [
 ];
 /// The codes for an object in an archive class.
 const ARCHIVED: [&str; 3] = ["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"];
-/// The codes for which S3 asks the client to repeat the request, although their status is 400 or 409.
+/// The codes for which S3 asks the client to repeat the request, although their status is 400
+/// or 409.
 const TRANSIENT: [&str; 3] = ["ConditionalRequestConflict", "OperationAborted", "RequestTimeout"];
+/// How much of a body without a `Message` element is quoted.
+const MAX_QUOTED_CHARS: usize = 200;
 
-/// The answer.
+/// An error response of a store.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     pub status: StatusCode,
@@ -38,8 +41,9 @@ pub struct Refusal {
 impl Refusal {
     /// Whether the library gives up after an answer with this status.
     pub fn is_final(status: StatusCode) -> bool {
-        let passes = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-        (status.is_client_error() && !passes)
+        let is_retried =
+            [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+        (status.is_client_error() && !is_retried)
             || [StatusCode::MOVED_PERMANENTLY, StatusCode::NOT_IMPLEMENTED].contains(&status)
     }
 
@@ -47,12 +51,14 @@ impl Refusal {
     pub fn new(status: StatusCode, headers: &HeaderMap, body: &[u8], signature: &str) -> Self {
         let body = String::from_utf8_lossy(body);
         let header = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
-        let region = header("x-amz-bucket-region").or_else(|| text_of(&body, "Region"));
-        let message =
-            text_of(&body, "Message").unwrap_or_else(|| body.trim().chars().take(200).collect());
+        let region = header("x-amz-bucket-region").or_else(|| element_text(&body, "Region"));
+        let message = element_text(&body, "Message")
+            .unwrap_or_else(|| body.trim().chars().take(MAX_QUOTED_CHARS).collect());
         Self {
             status,
-            code: text_of(&body, "Code").or_else(|| header("x-ms-error-code")).unwrap_or_default(),
+            code: element_text(&body, "Code")
+                .or_else(|| header("x-ms-error-code"))
+                .unwrap_or_default(),
             // Azure appends the id and the time of the request.
             message: message.lines().next().unwrap_or_default().trim_end_matches('.').to_owned(),
             region: region.filter(|region| {
@@ -80,7 +86,7 @@ impl Refusal {
     pub fn kind(&self) -> io::ErrorKind {
         let code = self.code.as_str();
         match self.status {
-            _ if STRANGER.contains(&code)
+            _ if UNAUTHENTICATED.contains(&code)
                 || ["NoSuchBucket", "ContainerNotFound"].contains(&code) =>
             {
                 io::ErrorKind::Other
@@ -97,11 +103,12 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { status, code, message, region } = self;
         write!(f, "the store answers {status}")?;
-        let said =
+        let details =
             Vec::from_iter([code.as_str(), message].into_iter().filter(|text| !text.is_empty()));
-        if !said.is_empty() {
-            write!(f, " ({})", said.join(": "))?;
+        if !details.is_empty() {
+            write!(f, " ({})", details.join(": "))?;
         }
+
         match (region, code.as_str()) {
             (Some(region), _) => {
                 write!(f, "; the bucket is in the region {region}: set AWS_REGION={region}")
@@ -113,7 +120,7 @@ impl fmt::Display for Refusal {
             (_, "NoSuchUpload") => {
                 f.write_str("; the store has discarded the uploaded parts: run the command again")
             }
-            (_, code) if STRANGER.contains(&code) => f.write_str("; check the credentials"),
+            (_, code) if UNAUTHENTICATED.contains(&code) => f.write_str("; check the credentials"),
             (_, code) if ARCHIVED.contains(&code) => f.write_str(
                 "; the object is archived: restore it in the object store before reading it",
             ),
