@@ -6,11 +6,11 @@
 
 use std::{ffi::OsString, process};
 
-/// Its value identifies the host's network namespace.
+/// The variable that marks a process of a test. Its value identifies the host's network namespace.
 const VARIABLE: &str = "ETCDSNAP_TEST_HOST";
 
 /// No command has this exit code, so no test can expect the refusal by accident.
-const REFUSED: i32 = 99;
+const REFUSAL_EXIT_CODE: i32 = 99;
 
 /// Ends the process if a test has started it.
 pub fn before_examining_node() {
@@ -30,11 +30,12 @@ pub fn before_using_address(address: &str) {
     }
 }
 
+/// Returns the host's network namespace if a test has started this debug build.
 fn host_network() -> Option<OsString> {
     std::env::var_os(VARIABLE).filter(|_| cfg!(debug_assertions))
 }
 
 fn refuse(action: &str) -> ! {
     eprintln!("error: a test must not {action}");
-    process::exit(REFUSED)
+    process::exit(REFUSAL_EXIT_CODE)
 }

@@ -9,12 +9,12 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
-/// The ciphers.
+/// Returns the cryptography provider that all TLS connections use.
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-/// A word that nobody can guess.
+/// Returns 24 secure random bytes as hex digits.
 #[cfg(any(feature = "serve", feature = "stores"))]
 pub fn random_word() -> Result<String> {
     let mut bytes = [0; 24];
@@ -26,9 +26,9 @@ pub fn random_word() -> Result<String> {
 /// Reads the certificates in a file. There must be at least one.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let text = read(path)?;
-    let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let parsed = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     // The parser's errors quote lines of the file, which may also hold a private key.
-    found.ok().filter(|found| !found.is_empty()).with_context(|| {
+    parsed.ok().filter(|parsed| !parsed.is_empty()).with_context(|| {
         format!(
             "{}: no certificates in PEM: expected complete blocks that begin with the line -----BEGIN CERTIFICATE-----",
             path.display()

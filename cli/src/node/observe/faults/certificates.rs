@@ -15,15 +15,17 @@ use crate::{
 
 const KUBELET_CONFIG: &str = "/etc/kubernetes/kubelet.conf";
 const BOOTSTRAP_CONFIG: &str = "/etc/kubernetes/bootstrap-kubelet.conf";
+const DEFAULT_API_PORT: &str = "6443";
 
-/// The first outdated certificate of etcd or the control plane. Their renewal needs a restart, so the `obstacles` to a start
-/// must go first.
+/// Reports the first outdated certificate of etcd or the control plane. A renewal needs a restart,
+/// so if there are `obstacles` to a start, the remedy is that of the first obstacle.
 pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
     let (node, request) = (&host.node, &host.request);
     let kubeconfigs =
         node.kubelet.iter().flat_map(|it| &it.clients).filter_map(|pod| pod.kubeconfig.as_deref());
     let outdated = node.certificates.needed.iter().filter_map(|file| outdated_file(file));
     let problem = outdated.chain(kubeconfigs.filter_map(outdated_kubeconfig)).next()?;
+
     let (cause, remedy) = if let Some(obstacle) = obstacles.first() {
         let cause = format!(
             "{problem}. Renewing the certificate requires a restart, but {}",
@@ -44,18 +46,21 @@ pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
     Some(Fault { kind: FaultKind::Certificate, cause, remedy })
 }
 
-/// A kubelet does not start with an outdated client certificate, and `kubeadm certs renew` leaves that one out.
-pub(super) fn of_kubelet(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
+/// Reports an outdated client certificate of the kubelet, unless it has a usable bootstrap
+/// kubeconfig. The kubelet does not start with such a certificate, and `kubeadm certs renew` does
+/// not renew it.
+pub(super) fn of_kubelet(host: &Host<'_>, observation: &Observation) -> Option<Fault> {
     let bootstrap = Path::new(BOOTSTRAP_CONFIG);
     if bootstrap.exists() && outdated_kubeconfig(bootstrap).is_none() {
         return None;
     }
+
     let problem = outdated_kubeconfig(KUBELET_CONFIG.as_ref())?;
     let mut cause = format!("the kubelet cannot start: {problem}");
     let mut remedy = bootstrap_command(host);
     match &mut remedy {
-        // `node start` starts a kubelet that is held.
-        Some(_) if seen.is_kept_stopped => {}
+        // `node start` starts a kubelet that is kept stopped.
+        Some(_) if observation.is_kept_stopped => {}
         Some(command) => command.push_str(" && systemctl restart kubelet"),
         None => {
             cause +=
@@ -65,15 +70,17 @@ pub(super) fn of_kubelet(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
     Some(Fault { kind: FaultKind::UnitCannotStart, cause, remedy })
 }
 
-/// Members that run, but cannot elect a leader with this one. A recovery would not help them.
-pub(super) fn of_other_members(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
-    let has_leader =
-        seen.local_etcd.status_if_serving().is_some() || seen.serving_peers().next().is_some();
+/// Reports running members whose outdated peer certificates prevent an election, which a recovery
+/// would not fix. Only `doctor` checks this, and only if no member is serving.
+pub(super) fn of_other_members(host: &Host<'_>, observation: &Observation) -> Option<Fault> {
+    let has_leader = observation.local_etcd.status_if_serving().is_some()
+        || observation.serving_peers().next().is_some();
     if host.request.verb != Verb::Doctor || has_leader {
         return None;
     }
+
     let mut problems = Vec::new();
-    for peer in seen
+    for peer in observation
         .peers
         .iter()
         .filter(|it| it.discovered_via == PeerDiscovery::LocalVoterList && it.is_listening)
@@ -85,6 +92,7 @@ pub(super) fn of_other_members(host: &Host<'_>, seen: &Observation) -> Option<Fa
         }
     }
     problems.sort();
+
     let task = match problems.len() {
         0 => return None,
         1 => "Renew it on that node",
@@ -94,27 +102,30 @@ pub(super) fn of_other_members(host: &Host<'_>, seen: &Observation) -> Option<Fa
     Some(Fault { kind: FaultKind::Certificate, cause, remedy: None })
 }
 
-/// The command that gives the kubelet credentials with which it asks for a new certificate. Written to its own kubeconfig, they
-/// would stay there, and expire in a year although the kubelet rotates its certificate.
+/// Returns the command that writes a bootstrap kubeconfig, with which the kubelet requests a new
+/// certificate. In the kubelet's own kubeconfig, these credentials would stay and expire in a year,
+/// although the kubelet rotates its certificate.
 fn bootstrap_command(host: &Host<'_>) -> Option<String> {
-    const DIRECTORY: &str = "/etc/kubernetes/tmp";
+    const TEMP_DIR: &str = "/etc/kubernetes/tmp";
     if host.node.unit.is_some() || !can_kubeadm_sign() {
         return None;
     }
+
     let name = Credential::in_kubeconfig(KUBELET_CONFIG.as_ref())?.node_name()?;
     let config = yaml::read(&edited::read_text(KUBELET_CONFIG.as_ref()).ok()?).ok()?;
     let server = config["clusters"][0]["cluster"]["server"].as_str()?.strip_prefix("https://")?;
     // kubeadm gives etcd the address that the API server advertises.
     let address = host_of(host.node.peer_urls.first()?)?;
+
     let mut words = vec!["kubeadm", "init", "phase", "kubeconfig", "kubelet"];
-    words.extend(["--kubeconfig-dir", DIRECTORY, "--node-name", &name]);
+    words.extend(["--kubeconfig-dir", TEMP_DIR, "--node-name", &name]);
     words.extend(["--apiserver-advertise-address", address.trim_matches(['[', ']'])]);
     match server.strip_prefix(address).and_then(|rest| rest.strip_prefix(':')) {
-        Some("6443") => {}
+        Some(DEFAULT_API_PORT) => {}
         Some(port) => words.extend(["--apiserver-bind-port", port]),
         None => words.extend(["--control-plane-endpoint", server]),
     }
-    Some(format!("{} && mv {DIRECTORY}/kubelet.conf {BOOTSTRAP_CONFIG}", shell::line(words)))
+    Some(format!("{} && mv {TEMP_DIR}/kubelet.conf {BOOTSTRAP_CONFIG}", shell::line(words)))
 }
 
 /// Whether kubeadm has a CA whose new certificates would be valid.
@@ -123,6 +134,7 @@ fn can_kubeadm_sign() -> bool {
         && outdated_file("/etc/kubernetes/pki/ca.crt".as_ref()).is_none()
 }
 
+/// Returns the problem if the client certificate in a kubeconfig is not valid now.
 fn outdated_kubeconfig(file: &Path) -> Option<String> {
     let why = Credential::in_kubeconfig(file)?.outdated()?;
     Some(format!("the certificate in {} {why}", file.display()))
