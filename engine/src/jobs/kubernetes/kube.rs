@@ -11,7 +11,7 @@ mod served;
 use std::path::{Path, PathBuf};
 
 use super::{
-    kube_read::{Stored, each, each_chosen, stored},
+    kube_read::{Stored, each_chosen_object, each_object, stored},
     kube_store::Store,
     kube_wanted::names,
 };
@@ -29,10 +29,10 @@ pub use export::{Exported, Unreadable, export, export_namespace};
 pub use flaws::{Flawed, Flaws};
 pub(in crate::jobs) use get::known_resources;
 pub use get::{GetOptions, Got, get};
-pub(in crate::jobs) use get::{Places, refused, resources};
-pub(in crate::jobs) use namespace::add_policies;
+pub(in crate::jobs) use get::{Places, resources, view_error};
+pub(in crate::jobs) use namespace::add_reclaim_policies;
 pub use namespace::{Claim, Restoring};
-pub(in crate::jobs) use omission::{Omission, Request};
+pub(in crate::jobs) use omission::{Explicitness, Omission};
 pub use served::clusters;
 
 pub use crate::jobs::reading::coverage::Coverage;
@@ -45,27 +45,33 @@ pub struct Options {
     pub reading: member::Options,
     /// Revision at which the objects are read; 0 for the latest.
     pub revision: i64,
-    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has objects.
+    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has
+    /// objects.
     pub prefix: Option<String>,
     /// Fields to decode; `None` for all.
     pub fields: Option<Fields>,
-    /// Whether [`get`](fn@get) and [`export`](fn@export) show `metadata.managedFields`. Like kubectl, they hide them by default.
+    /// Whether [`get`](fn@get) and [`export`](fn@export) show `metadata.managedFields`. Like
+    /// kubectl, they hide them by default.
     pub managed_fields: bool,
-    /// Path of the API server's encryption configuration, in YAML or JSON. Without it, encrypted objects cannot be
-    /// decoded.
+    /// Path of the API server's encryption configuration, in YAML or JSON. Without it, encrypted
+    /// objects cannot be decoded.
     pub encryption_config: Option<PathBuf>,
-    /// Read only this namespace and the objects in it. It applies to [`objects`], and to the jobs of `kube_audit`, `kube_certs`,
-    /// `kube_check`, `kube_encryption` and `kube_top`. The others take a namespace in their own options.
+    /// Limits the job to this namespace and the objects in it. It applies to [`objects`], and to
+    /// the jobs of `kube_audit`, `kube_certs`, `kube_check`, `kube_encryption` and `kube_top`. The
+    /// others take a namespace in their own options.
     pub within: Option<String>,
-    /// Whether to clean objects for `kubectl apply` although the SHA-256 of their snapshot fails. The state then has a finding.
+    /// Whether to clean objects for `kubectl apply` although the SHA-256 of their snapshot fails.
+    /// The state then has a finding.
     pub skip_hash_check: bool,
-    /// Whether [`get`](fn@get) and `kube_deleted` return the content of Secrets that only `all`, or the lack of a type, selects. Objects
-    /// that are cleaned for `kubectl apply` always include them.
+    /// Whether [`get`](fn@get) and `kube_deleted` return the content of Secrets that only `all`, or
+    /// the lack of a type, selects. Objects that are cleaned for `kubectl apply` always include
+    /// them.
     pub show_secrets: bool,
 }
 
 impl Options {
-    /// The same, with the revision of the moment in `reading`, unless there is a revision already.
+    /// Returns these options with the moment in `reading` resolved to a revision, unless a revision
+    /// is set already.
     pub(super) fn at_moment(
         &self,
         path: &Path,
@@ -76,12 +82,15 @@ impl Options {
         Ok(Self { reading, revision, ..self.clone() })
     }
 
+    /// Returns whether an object belongs to the namespace [`Options::within`], or no namespace is
+    /// set.
     pub(super) fn is_within(&self, key: &ObjectKey<'_>) -> bool {
         self.within.as_ref().is_none_or(|namespace| key.belongs_to(namespace))
     }
 }
 
-/// The namespace and the name in a key, and its object or the reason why that cannot be decoded.
+/// The namespace and the name from a key, together with the object or the reason why it cannot be
+/// decoded.
 pub type Named = (String, String, Result<Object, kube::Error>);
 
 /// An object and where it is stored.
@@ -100,16 +109,17 @@ pub struct Found<'k> {
 pub struct Head {
     /// Revision at which the objects are read.
     pub revision: i64,
-    /// Key prefixes of Kubernetes objects, such as `/registry`. Empty if the input has no Kubernetes objects.
+    /// Key prefixes of Kubernetes objects, such as `/registry`. Empty if the input has no
+    /// Kubernetes objects.
     pub prefixes: Vec<String>,
 }
 
-/// Lists the objects whose keys are `wanted`, in key order. Calls `begin` to create a sink, and `render` to convert
-/// each object for it. Objects that cannot be decoded are included.
+/// Lists the objects whose keys are `wanted`, in key order. Calls `begin` to create a sink, and
+/// `render` to convert each object for it. Objects that cannot be decoded are included.
 ///
 /// # Errors
-/// If the input or the encryption configuration cannot be read, a page or record is damaged, the revision is compacted
-/// or in the future, or the sink fails.
+/// If the input or the encryption configuration cannot be read, a page or record is damaged, the
+/// revision is compacted or in the future, or the sink fails.
 pub fn objects<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -122,10 +132,11 @@ pub fn objects<T: Send, S: Sink<T>>(
         let object = decode(stored, configuration, options.fields.as_ref());
         Some(render(Found { key: stored.key, object }))
     };
-    each(path, options, progress, |key| options.is_within(key) && wanted(key), render, begin)
+    each_object(path, options, progress, |key| options.is_within(key) && wanted(key), render, begin)
 }
 
-/// Lists the objects that `kubectl get RESOURCE` would, and those of every group that has this plural.
+/// Lists the objects that `kubectl get RESOURCE` would, and those of every group that has this
+/// plural.
 pub(in crate::jobs) fn objects_of(
     path: &Path,
     options: &Options,
@@ -134,18 +145,19 @@ pub(in crate::jobs) fn objects_of(
 ) -> Result<Answered<Long<Head, Vec<Named>>>, Error> {
     let choose = |store: &Store<'_>, configuration: Option<&Configuration>| {
         let resources = known_resources(store, configuration)?;
-        // Callers ask for custom resources that a cluster may not have.
-        let asked = Asked::parse(&[resource.to_owned()], &resources).unwrap_or_default();
+        // An unknown resource is no error, because callers ask for custom resources that a cluster
+        // may not have.
+        let requests = Asked::parse(&[resource.to_owned()], &resources).unwrap_or_default();
         Ok(move |key: &ObjectKey<'_>| {
             options.is_within(key)
-                && (key.resource == resource || asked.iter().any(|one| names(one, key)))
+                && (key.resource == resource || requests.iter().any(|request| names(request, key)))
         })
     };
     let render = |stored: &Stored<'_>, configuration: Option<&Configuration>| {
         let object = decode(stored, configuration, options.fields.as_ref());
         Some((stored.key.namespace.to_owned(), stored.key.name.to_owned(), object))
     };
-    each_chosen(path, options, progress, choose, render, |_| Vec::new())
+    each_chosen_object(path, options, progress, choose, render, |_| Vec::new())
 }
 
 /// Decodes a stored object.
@@ -157,7 +169,7 @@ pub(crate) fn decode(
     configuration: Option<&Configuration>,
     fields: Option<&Fields>,
 ) -> Result<Object, kube::Error> {
-    let value = stored.plain(configuration)?;
+    let value = stored.plaintext(configuration)?;
     let mut object = match fields {
         Some(fields) => Object::decode_fields(&value, fields)?,
         None => Object::decode(&value)?,
@@ -169,7 +181,7 @@ pub(crate) fn decode(
 }
 
 /// Reads the object at an etcd key; `None` if the key does not exist.
-pub(crate) fn read<'k>(
+pub(crate) fn read_object<'k>(
     view: &View<'k>,
     etcd_key: &'k [u8],
     key: ObjectKey<'k>,

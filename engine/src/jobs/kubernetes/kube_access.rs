@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     kube::{Options, decode},
-    kube_read::{ClosedObjects, Stored, each, finish},
+    kube_read::{ClosedObjects, Stored, each_object, into_answer},
 };
 use crate::{
     base::progress::Progress,
@@ -26,8 +26,8 @@ use crate::{
 pub struct Access {
     /// The verb, such as `get` or `create`; `*` for all verbs.
     pub verb: String,
-    /// `RESOURCE` or `RESOURCE/NAME`, such as `secrets` or `deployments.apps/web`; or a non-resource URL, such as
-    /// `/healthz`.
+    /// `RESOURCE` or `RESOURCE/NAME`, such as `secrets` or `deployments.apps/web`; or a
+    /// non-resource URL, such as `/healthz`.
     pub resource: String,
     /// The subresource, such as `log` in `pods/log`; empty for the object itself.
     pub subresource: String,
@@ -43,10 +43,11 @@ pub struct Allowed<T> {
     /// The answer.
     #[serde(flatten)]
     pub answer: T,
-    /// The resource in the request, if the cluster has no resource with this name. It may be misspelled.
+    /// The resource in the request, if the cluster has no resource with this name. It may be
+    /// misspelled.
     pub unknown_resource: Option<String>,
-    /// Aggregated ClusterRoles whose rules are outdated: kube-controller-manager will update them from the roles that
-    /// they aggregate.
+    /// Aggregated ClusterRoles whose rules are outdated: kube-controller-manager will update them
+    /// from the roles that they aggregate.
     pub outdated_roles: Vec<String>,
     /// Roles and bindings that could not be read. They may allow more.
     pub closed: Vec<Closed>,
@@ -81,20 +82,22 @@ pub struct Rules {
 /// Returns the users, groups and service accounts that may perform an action.
 ///
 /// # Errors
-/// If the input cannot be read or has no Kubernetes objects, or the revision is compacted or in the future.
+/// If the input cannot be read or has no Kubernetes objects, or the revision is compacted or in the
+/// future.
 pub fn who_can(
     path: &Path,
     options: &Options,
     access: &Access,
     progress: &dyn Progress,
 ) -> Result<Answered<Allowed<WhoCan>>, Error> {
-    asked(path, options, progress, Some(access), |cluster| {
+    ask_cluster(path, options, progress, Some(access), |cluster| {
         let subjects = cluster.request(access, |request| cluster.policy.who_can(request));
         WhoCan { subjects }
     })
 }
 
-/// Returns whether a user may perform an action. The user has this name and these groups, as with `kubectl --as`.
+/// Returns whether a user may perform an action. The user has this name and these groups, as with
+/// `kubectl --as`.
 ///
 /// # Errors
 /// The same as [`who_can`].
@@ -106,7 +109,7 @@ pub fn can_i(
     progress: &dyn Progress,
 ) -> Result<Answered<Allowed<CanI>>, Error> {
     let user = User::new(name, groups);
-    asked(path, options, progress, Some(access), |cluster| {
+    ask_cluster(path, options, progress, Some(access), |cluster| {
         let by = cluster.request(access, |request| cluster.policy.can(&user, request));
         CanI { allowed: by.is_some(), by }
     })
@@ -124,26 +127,29 @@ pub fn rules(
     progress: &dyn Progress,
 ) -> Result<Answered<Allowed<Rules>>, Error> {
     let user = User::new(name, groups);
-    asked(path, options, progress, None, |cluster| Rules {
+    ask_cluster(path, options, progress, None, |cluster| Rules {
         rules: list(&cluster.policy, &user, namespace),
     })
 }
 
-fn asked<T>(
+/// Reads the roles and bindings of the cluster, and answers `question` about them. The result also
+/// says if the cluster lacks the resource that `access` names.
+fn ask_cluster<T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
     access: Option<&Access>,
     question: impl Fn(&Cluster) -> T,
 ) -> Result<Answered<Allowed<T>>, Error> {
-    let gathered = each(path, options, progress, is_wanted, open, |_| Cluster::default())?;
-    finish(gathered, |mut cluster| {
+    let gathered =
+        each_object(path, options, progress, is_wanted, decode_object, |_| Cluster::default())?;
+    into_answer(gathered, |mut cluster| {
         let custom = std::mem::take(&mut cluster.custom);
         cluster.resources = Resources::of_cluster(custom, std::iter::empty());
         let outdated = cluster.policy.outdated_roles().into_iter();
         Allowed {
             answer: question(&cluster),
-            unknown_resource: access.and_then(|access| cluster.unknown(access)),
+            unknown_resource: access.and_then(|access| cluster.unknown_resource(access)),
             outdated_roles: outdated.map(str::to_owned).collect(),
             closed: cluster.closed.list(),
         }
@@ -156,9 +162,14 @@ fn is_wanted(key: &ObjectKey<'_>) -> bool {
 }
 
 /// An object; or its resource, and the reason why it could not be read.
-type Piece = Result<Object, (String, kube::Error)>;
+type DecodedObject = Result<Object, (String, kube::Error)>;
 
-fn open(stored: &Stored<'_>, configuration: Option<&Configuration>) -> Option<Piece> {
+/// Decodes a role or a binding in full, and only the fields of a definition that describe its
+/// resource.
+fn decode_object(
+    stored: &Stored<'_>,
+    configuration: Option<&Configuration>,
+) -> Option<DecodedObject> {
     let fields = stored.key.is_definition().then_some(&*DEFINED_RESOURCE);
     let object = decode(stored, configuration, fields);
     Some(object.map_err(|reason| (stored.resource(), reason)))
@@ -174,9 +185,9 @@ struct Cluster {
     closed: ClosedObjects,
 }
 
-impl Sink<Piece> for Cluster {
-    fn push(&mut self, piece: Piece) -> io::Result<()> {
-        match piece {
+impl Sink<DecodedObject> for Cluster {
+    fn push(&mut self, decoded: DecodedObject) -> io::Result<()> {
+        match decoded {
             Ok(object) => {
                 self.policy.add(&object);
                 if object.kind() == "CustomResourceDefinition" {
@@ -190,14 +201,15 @@ impl Sink<Piece> for Cluster {
 }
 
 /// Resources that appear in roles, but are never stored.
-const VIRTUAL: [&str; 3] = ["*", "groups", "users"];
+const VIRTUAL_RESOURCES: [&str; 3] = ["*", "groups", "users"];
 
 impl Cluster {
     /// Returns the resource that `access` names if it is unknown.
-    fn unknown(&self, access: &Access) -> Option<String> {
-        let word = access.resource.split('/').next().filter(|word| !word.is_empty())?;
-        let is_known = VIRTUAL.contains(&word) || self.resources.named(word).is_ok();
-        (!is_known).then(|| word.to_owned())
+    fn unknown_resource(&self, access: &Access) -> Option<String> {
+        let resource_name = access.resource.split('/').next().filter(|name| !name.is_empty())?;
+        let is_known = VIRTUAL_RESOURCES.contains(&resource_name)
+            || self.resources.named(resource_name).is_ok();
+        (!is_known).then(|| resource_name.to_owned())
     }
 
     /// Converts `access` to a request, and passes it to `question`.
@@ -206,17 +218,19 @@ impl Cluster {
         if access.resource.starts_with('/') {
             return question(&Request { verb, action: Action::Url(&access.resource) });
         }
-        let (word, name) = access.resource.split_once('/').unwrap_or((&access.resource, ""));
-        let known = self.resources.named(word).ok();
-        // Resources that are never stored have no entry, such as `tokenreviews.authentication.k8s.io`. Their name is
-        // taken literally.
+        let (resource_name, name) =
+            access.resource.split_once('/').unwrap_or((&access.resource, ""));
+        let known = self.resources.named(resource_name).ok();
+        // Resources that are never stored have no entry, such as
+        // `tokenreviews.authentication.k8s.io`. Their name is taken literally.
         let (resource, group) = match &known {
             Some(known) => (&*known.resource.plural, known.group),
-            None => word.split_once('.').unwrap_or((word, "")),
+            None => resource_name.split_once('.').unwrap_or((resource_name, "")),
         };
-        // Requests for cluster-scoped objects have no namespace, so that namespaced roles do not apply.
-        let is_of_cluster = known.is_some_and(|known| !known.resource.namespaced);
-        let namespace = if is_of_cluster { "" } else { &access.namespace };
+        // Requests for cluster-scoped objects have no namespace, so that namespaced roles do not
+        // apply.
+        let is_cluster_scoped = known.is_some_and(|known| !known.resource.namespaced);
+        let namespace = if is_cluster_scoped { "" } else { &access.namespace };
         let subresource = access.subresource.as_str();
         question(&Request {
             verb,

@@ -1,7 +1,8 @@
-//! Converts changes of objects to events of an API server's audit log, for programs that read such logs.
+//! Converts changes of objects to events of an API server's audit log, for programs that read such
+//! logs.
 //!
-//! The files do not record who requested a change, or how. Each event is therefore marked as reconstructed, and
-//! contains only what the files prove.
+//! The files do not record who requested a change, or how. Each event is therefore marked as
+//! reconstructed, and contains only what the files prove.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     kube as objects,
-    kube_changes::{Background, Change, Scope, Verb, Verbs},
+    kube_changes::{Change, HistoryContext, Scope, Verb, Verbs},
     kube_compared::Compared,
     kube_read::configuration,
     kube_store::{Store, ask_past_store},
@@ -54,11 +55,11 @@ pub struct Options {
     pub objects: objects::Options,
     /// Whether to include the values of Secrets.
     pub secrets: bool,
-    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
-    /// nearest base.
+    /// Limits the result to the changes that may have been written at this time or later. A
+    /// continuous archive is then read from the nearest base snapshot.
     pub since: Option<Time>,
-    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
-    /// may then be a compacted one.
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has
+    /// them. A requested revision may then be a compacted one.
     pub past: bool,
 }
 
@@ -120,9 +121,11 @@ struct ObjectRef {
 pub struct Head {
     /// The last revision that was searched; 0 if no record of the db can be read.
     pub revision: i64,
-    /// Revision of the last compaction; −1 if the history was never compacted, and [`i64::MIN`] if no record of the db can be read.
+    /// Revision of the last compaction; −1 if the history was never compacted, and [`i64::MIN`] if
+    /// no record of the db can be read.
     pub compact_revision: i64,
-    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the findings of the state.
+    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the
+    /// findings of the state.
     pub compared_with_wal: Compared,
     /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
     pub wal: Option<WalPeriod>,
@@ -132,12 +135,14 @@ pub struct Head {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Audit<S> {
-    /// The events, in the order of revisions. If an object's first versions are compacted, its `managedFields` may
-    /// still describe them; such events come before that of the first available version.
+    /// The events, in the order of revisions. If an object's first versions are compacted, its
+    /// `managedFields` may still describe them; such events come before that of the first available
+    /// version.
     pub events: Long<Head, S>,
     /// Number of objects that expired. They have no event, because no client deleted them.
     pub expired: u64,
-    /// Number of objects that were deleted or expired. They have no event, because the files do not show which.
+    /// Number of objects that were deleted or expired. They have no event, because the files do not
+    /// show which.
     pub removed: u64,
     /// Number of changes without an event, because their time is unknown.
     pub timeless: u64,
@@ -145,12 +150,12 @@ pub struct Audit<S> {
     pub unreadable: BTreeMap<String, u64>,
 }
 
-/// Lists the changes of objects as events. Calls `begin` to create a sink, and `render` to convert each event for it,
-/// on several threads.
+/// Lists the changes of objects as events. Calls `begin` to create a sink, and `render` to convert
+/// each event for it, on several threads.
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the future, or the sink
-/// fails.
+/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the
+/// future, or the sink fails.
 pub fn audit<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -160,47 +165,51 @@ pub fn audit<T: Send, S: Sink<T>>(
 ) -> Result<Answered<Audit<S>>, Error> {
     let objects = options.objects.at_moment(path, Reach::ChangesInWal(options.past), progress)?;
     let options = &Options { objects, ..options.clone() };
-    let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
+    let encryption = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
     let reading = options
         .objects
         .reading
         .with_changes(WantedChanges { since: options.since, ..WantedChanges::default() });
-    // Each event says whether the input is damaged, so the check of the checksum must end before the first one.
-    let opening = reading.without_hash_check();
-    ask_past_store(path, (&options.objects, &opening), options.past, progress, |store| {
+
+    // Each event says whether the input is damaged, so the check of the checksum must end before
+    // the first one.
+    let open_options = reading.without_hash_check();
+    ask_past_store(path, (&options.objects, &open_options), options.past, progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
         if options.objects.prefix.is_none() && !(options.past && input.has_holes()) {
             store.require_objects()?;
         }
+
         let is_wanted = |key: &ObjectKey<'_>| !key.is_internal() && options.objects.is_within(key);
-        let read = || Background::read(store, &reading, options.past, &is_wanted, progress);
-        let Background { compared_with_wal, changed_values: changed, past, clock } =
+        let read = || HistoryContext::read(store, &reading, options.past, &is_wanted, progress);
+        let HistoryContext { compared_with_wal, changed_values: tamper_findings, past, clock } =
             input.check_checksum_during(&reading, progress, read)?;
-        let last = options.objects.revision;
-        let searched = SearchedRevisions::for_request(input, space, last, view.revision());
+        let last_revision = options.objects.revision;
+        let searched = SearchedRevisions::for_request(input, space, last_revision, view.revision());
         let head = Head {
             revision: searched.revision,
             compact_revision: searched.compact_revision,
             compared_with_wal,
             wal: past.period,
         };
-        let reader = Reader {
+        let builder = EventBuilder {
             clock,
             committed: input.committed(),
-            by: by.as_ref(),
+            encryption: encryption.as_ref(),
             secrets: options.secrets,
             since: options.since,
-            is_damaged: changed
+            is_damaged: tamper_findings
                 .iter()
                 .chain(input.known_checksum_damage())
                 .any(|it| it.severity == Severity::Damage),
         };
-        let since = Since::with_past(options.since, input, space, &reader.clock, &past);
+
+        let since = Since::with_past(options.since, input, space, &builder.clock, &past);
         let listed = since.listed(
             options.since,
-            last,
-            TimeCutoff::for_damaged_input(input, &reading, &reader.clock),
+            last_revision,
+            TimeCutoff::for_damaged_input(input, &reading, &builder.clock),
         );
         let scope = Scope {
             space,
@@ -210,6 +219,7 @@ pub fn audit<T: Send, S: Sink<T>>(
             shows_wal: options.past,
             listed,
         };
+
         let mut sink = begin(&head);
         let verbs = Verbs::new(store);
         let [expired, removed, timeless] = [0; 3].map(AtomicU64::new);
@@ -218,18 +228,18 @@ pub fn audit<T: Send, S: Sink<T>>(
             progress,
             is_wanted,
             |change| {
-                let verb = verbs.of(change, &reader.clock);
+                let verb = verbs.of(change, &builder.clock);
                 if matches!(verb, Verb::Expire | Verb::Remove) {
                     let count = if verb == Verb::Expire { &expired } else { &removed };
                     count.fetch_add(u64::from(change.took_effect()), Ordering::Relaxed);
                     return None;
                 }
                 // Programs that read audit logs reject events without a time.
-                let Some(time) = reader.time(change) else {
+                let Some(time) = builder.time(change) else {
                     timeless.fetch_add(1, Ordering::Relaxed);
                     return None;
                 };
-                let (events, reason) = reader.events(change, verb, time);
+                let (events, reason) = builder.events(change, verb, time);
                 Some((events.into_iter().map(&render).collect::<Vec<T>>(), reason))
             },
             |(events, reason)| {
@@ -237,41 +247,48 @@ pub fn audit<T: Send, S: Sink<T>>(
                 events.into_iter().try_for_each(|event| sink.push(event)).map_err(sink_error)
             },
         )?;
+
         let [expired, removed, timeless] = [expired, removed, timeless].map(AtomicU64::into_inner);
         let events = Long { head, sink };
-        Ok(((Audit { events, expired, removed, timeless, unreadable }, since), changed))
+        Ok(((Audit { events, expired, removed, timeless, unreadable }, since), tamper_findings))
     })
     .map(Answered::move_findings_to_state)
     .map(Since::noted)
 }
 
-struct Reader<'a> {
+/// Converts changes to audit events.
+struct EventBuilder<'a> {
     clock: Clock,
     committed: Committed,
-    by: Option<&'a Configuration>,
+    encryption: Option<&'a Configuration>,
+    /// Whether events include the values of Secrets.
     secrets: bool,
     since: Option<Time>,
+    /// Whether the checksum of the input is wrong, or values in its db differ from the WAL.
     is_damaged: bool,
 }
 
-impl Reader<'_> {
-    /// Returns a time at which the change may have happened. Changes with the same evidence differ by microseconds, so that
-    /// programs that sort by time keep their order.
+impl EventBuilder<'_> {
+    /// Returns a time at which the change may have happened. Changes with the same evidence differ
+    /// by microseconds, so that programs that sort by time keep their order.
     fn time(&self, change: &Change<'_>) -> Option<Time> {
-        let Some(logged) = change.logged else { return self.clock.moment(change.revision()) };
+        let Some(wal_details) = change.wal_details else {
+            return self.clock.moment(change.revision());
+        };
         let written = change.written(&self.clock);
         let latest = written.not_after.map(|bound| bound.time);
         let Some(earliest) = written.not_before else { return latest };
         let time =
-            earliest.time.plus(Duration::from_micros(logged.position_among_same_time_entries));
+            earliest.time.plus(Duration::from_micros(wal_details.position_among_same_time_entries));
         Some(latest.map_or(time, |latest| time.min(latest)))
     }
 
-    /// Returns the events of a change, and the reason why they lack the object if it could not be read.
+    /// Returns the events of a change, and the reason why they lack the object if it could not be
+    /// read.
     fn events(&self, change: &Change<'_>, verb: Verb, time: Time) -> (Vec<Event>, Option<String>) {
         let revision = change.revision();
-        let before = change.object_before(self.by).and_then(Result::ok);
-        let (object, reason) = match change.object(self.by) {
+        let before = change.object_before(self.encryption).and_then(Result::ok);
+        let (object, reason) = match change.object(self.encryption) {
             Some(Ok(object)) => (Some(object), None),
             Some(Err(reason)) => (None, Some(reason.to_string())),
             None => (None, None),
@@ -292,18 +309,19 @@ impl Reader<'_> {
                 writer(change.earlier(before.as_ref()), object.json(), not_before)
             },
         );
-        let of = Of {
+
+        let subject = EventSubject {
             key: &change.key,
             object: object.as_ref().or(before.as_ref()),
             revision: (revision != 0).then_some(revision),
             time,
-            span: [written.not_before, written.not_after].map(|end| end.map(|end| end.time)),
+            time_bounds: [written.not_before, written.not_after].map(|end| end.map(|end| end.time)),
         };
-        let mut event = of.event(self.id(change, &of), verb, author.clone());
-        if let Some(logged) = change.only_logged() {
-            let outcome = logged.request_outcome.to_string().replace(' ', "-");
+        let mut event = subject.event(self.id(change, &subject), verb, author.clone());
+        if let Some(wal_details) = change.wal_only_details() {
+            let outcome = wal_details.request_outcome.to_string().replace(' ', "-");
             event.annotations.insert("etcdsnap/source", "WAL".to_owned());
-            event.annotations.insert("etcdsnap/raft-index", logged.index.to_string());
+            event.annotations.insert("etcdsnap/raft-index", wal_details.index.to_string());
             event.annotations.insert("etcdsnap/outcome", outcome);
         }
         if !change.took_effect() {
@@ -315,16 +333,22 @@ impl Reader<'_> {
         if change.is_uncommitted(self.committed) {
             event.annotations.insert("etcdsnap/uncommitted", "true".to_owned());
         }
-        if change.missing > 0 {
-            event.annotations.insert("etcdsnap/missing-versions", change.missing.to_string());
+        if change.missing_versions > 0 {
+            event
+                .annotations
+                .insert("etcdsnap/missing-versions", change.missing_versions.to_string());
         }
+
+        // The oldest version that is left may describe compacted ones in its metadata.
         let is_first = !change.has_earlier
             && change.record.kv.version != 1
-            && change.missing == 0
+            && change.missing_versions == 0
             && change.took_effect();
-        let known = object.as_ref().filter(|_| is_first);
-        let mut events = known
-            .map_or_else(Vec::new, |object| earlier(change, object, author.as_ref(), self.since));
+        let oldest_version = object.as_ref().filter(|_| is_first);
+        let mut events = oldest_version.map_or_else(Vec::new, |object| {
+            compacted_events(change, object, author.as_ref(), self.since)
+        });
+
         let shown = object.filter(|_| !change.key.is_secret() || self.secrets);
         if let Some(mut object) = shown.filter(|_| verb != "delete") {
             if revision != 0 {
@@ -335,7 +359,9 @@ impl Reader<'_> {
             (event.request_object, event.response_object) = (Some(json.clone()), Some(json));
         }
         events.push(event);
-        // Whoever gets the events does not see the warning.
+
+        // The reader of the events does not see the job's findings, so each event carries the
+        // warning.
         if self.is_damaged {
             for event in &mut events {
                 event.annotations.insert("etcdsnap/input-damaged", "true".to_owned());
@@ -344,24 +370,26 @@ impl Reader<'_> {
         (events, reason)
     }
 
-    /// Returns an id that is the same in every backup with this change, so that programs can merge events from several
-    /// backups. The id depends on the value, because two clusters can change the same key at the same revision. Their
-    /// values differ, because objects contain random ids.
-    fn id(&self, change: &Change<'_>, of: &Of<'_>) -> String {
-        if change.record.kv.version == 1 && !of.uid().is_empty() {
-            return created_id(of.uid());
+    /// Returns an id that is the same in every backup with this change, so that programs can merge
+    /// events from several backups. The id depends on the value, because two clusters can change
+    /// the same key at the same revision. Their values differ, because objects contain random ids.
+    fn id(&self, change: &Change<'_>, subject: &EventSubject<'_>) -> String {
+        if change.record.kv.version == 1 && !subject.uid().is_empty() {
+            return created_id(subject.uid());
         }
         let mut digest = Sha256::new();
         digest.update(change.revision().to_be_bytes());
         digest.update(change.record.key.revision.sub.max(0).to_be_bytes());
-        if let Some(logged) = change.only_logged().filter(|_| change.revision() == 0) {
-            digest.update(logged.index.to_be_bytes());
+        if let Some(wal_details) = change.wal_only_details().filter(|_| change.revision() == 0) {
+            digest.update(wal_details.index.to_be_bytes());
         }
         digest.update(change.record.kv.key);
         digest.update([0]);
-        // A deletion has no value. Use the version before it, which compaction never removes without the deletion.
-        let valued = if change.record.key.tombstone { change.before } else { Some(change.record) };
-        digest.update(valued.map_or(&[][..], |valued| valued.kv.value));
+        // A deletion has no value. Use the version before it, which compaction never removes
+        // without the deletion.
+        let record_with_value =
+            if change.record.key.tombstone { change.before } else { Some(change.record) };
+        digest.update(record_with_value.map_or(&[][..], |record| record.kv.value));
         uuid(&digest.finalize())
     }
 }
@@ -372,7 +400,7 @@ fn created_id(uid: &str) -> String {
 }
 
 /// The change that an event describes.
-struct Of<'e> {
+struct EventSubject<'e> {
     key: &'e ObjectKey<'e>,
     object: Option<&'e Object>,
     /// Revision of the change; `None` if unknown.
@@ -380,15 +408,16 @@ struct Of<'e> {
     /// Estimated time of the change.
     time: Time,
     /// The earliest and the latest possible time of the change.
-    span: [Option<Time>; 2],
+    time_bounds: [Option<Time>; 2],
 }
 
-impl Of<'_> {
+impl EventSubject<'_> {
     fn uid(&self) -> &str {
         let metadata = self.object.and_then(Object::metadata);
         metadata.and_then(|metadata| metadata.get("uid")?.as_str()).unwrap_or_default()
     }
 
+    /// Builds an event of the level `Metadata`, which does not contain the object.
     fn event(&self, audit_id: String, verb: &'static str, author: Option<Author>) -> Event {
         let version = self.object.map_or("", Object::api_version);
         let version = match version.rsplit('/').next().unwrap_or_default() {
@@ -408,8 +437,10 @@ impl Of<'_> {
             resource_version: revision.clone().unwrap_or_default(),
             subresource: author.subresource,
         };
+
         let time = format!("{:.6}", self.time);
-        let [not_before, not_after] = self.span.map(|end| end.map(|end| format!("{end:.3}")));
+        let [not_before, not_after] =
+            self.time_bounds.map(|end| end.map(|end| format!("{end:.3}")));
         let annotations = [
             ("etcdsnap/reconstructed", Some("true".to_owned())),
             ("etcdsnap/time-estimated", Some("true".to_owned())),
@@ -442,9 +473,9 @@ impl Of<'_> {
     }
 }
 
-/// Returns the events of compacted versions that the object's metadata still describes: its creation, and the last
-/// change by each client except `last`, which wrote this version.
-fn earlier(
+/// Returns the events of compacted versions that the object's metadata still describes: its
+/// creation, and the last change by each client except `last`, which wrote this version.
+fn compacted_events(
     change: &Change<'_>,
     object: &Object,
     last: Option<&Author>,
@@ -457,25 +488,26 @@ fn earlier(
         // API servers truncate times to seconds.
         let time = Time::parse(time)?;
         let latest = Some(time.plus(Duration::from_secs(1))).filter(|end| Some(*end) > since)?;
-        let span = [Some(time), Some(latest)];
+        let time_bounds = [Some(time), Some(latest)];
         let (key, object) = (&change.key, Some(object));
-        let of = Of { key, object, revision, time, span };
-        let mut event = of.event(id(of.uid()), verb, author);
+        let subject = EventSubject { key, object, revision, time, time_bounds };
+        let mut event = subject.event(id(subject.uid()), verb, author);
         event.annotations.insert("etcdsnap/source", "metadata of a later version".to_owned());
         Some(event)
     };
+
     let mut others = writers_since(None, object.json());
     // An entry from the second of the creation may describe the creation or an update.
     others.retain(|author| Some(author) != last && !may_have_created(author, object.json()));
     let creator = creator(object.json(), change.record.kv.version);
     let revision = Some(change.record.kv.create_revision).filter(|revision| *revision != 0);
-    let first = event(created, revision, &created_id, "create", creator);
-    let later = others.into_iter().filter_map(|author| {
+    let creation = event(created, revision, &created_id, "create", creator);
+    let updates = others.into_iter().filter_map(|author| {
         let time = author.time.clone();
         let id = |uid: &str| uuid(&Sha256::digest(format!("{uid} {author:?}")));
         event(&time, None, &id, "update", Some(author.clone()))
     });
-    first.into_iter().chain(later).collect()
+    creation.into_iter().chain(updates).collect()
 }
 
 /// Formats a digest as a UUID of version 8, which is for custom formats. Source: RFC 9562, 5.8.
@@ -483,6 +515,7 @@ fn uuid(digest: &[u8]) -> String {
     let mut bytes = [0; 16];
     bytes.iter_mut().zip(digest).for_each(|(byte, digest)| *byte = *digest);
     let number = u128::from_be_bytes(bytes);
+    // Set the four bits of the version, and the two bits of the variant.
     let number = number & !(0xf << 76) | 0x8 << 76;
     let number = number & !(0x3 << 62) | 0x2 << 62;
     let hex = format!("{number:032x}");
@@ -490,21 +523,21 @@ fn uuid(digest: &[u8]) -> String {
     [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
 }
 
-/// Returns whether a delete request wrote this version. Without the previous version, it is assumed for an object that is being
-/// deleted, unless a client wrote the object after that request.
+/// Returns whether a delete request wrote this version. Without the previous version, it is assumed
+/// for an object that is being deleted, unless a client wrote the object after that request.
 fn is_deletion(before: Option<&Object>, object: &Object) -> bool {
     if let Some(before) = before {
         return is_delete_request(before.json(), object.json());
     }
-    let Some(end) = object.text_at("/metadata/deletionTimestamp") else { return false };
+    let Some(deadline) = object.text_at("/metadata/deletionTimestamp") else { return false };
     let grace = object.json().pointer("/metadata/deletionGracePeriodSeconds");
     let grace = Duration::from_secs(grace.and_then(Value::as_u64).unwrap_or_default());
-    let requested = Time::parse(end).map(|end| end.minus(grace));
+    let requested = Time::parse(deadline).map(|deadline| deadline.minus(grace));
     authors(None, object.json()).iter().all(|author| Time::parse(&author.time) <= requested)
 }
 
-/// Returns the path of the request. It contains the object's storage version, although the client may have used another
-/// one.
+/// Returns the path of the request. It contains the object's storage version, although the client
+/// may have used another one.
 fn uri(object: &ObjectRef, verb: &str) -> String {
     let mut uri = match object.api_group.as_str() {
         "" => format!("/api/{}", object.api_version),

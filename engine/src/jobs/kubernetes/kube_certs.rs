@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::{
     kube::Options,
-    kube_read::{ClosedObjects, Stored, each, finish},
+    kube_read::{ClosedObjects, Stored, each_object, into_answer},
 };
 use crate::{
     base::progress::Progress,
@@ -44,14 +44,15 @@ impl Certs {
         self.certificates.iter().all(|certificate| certificate.state == Validity::Valid)
     }
 
-    /// Returns whether every object could be read. An encrypted Secret may contain a certificate that has expired.
+    /// Returns whether every object could be read. An encrypted Secret may contain a certificate
+    /// that has expired.
     pub fn is_complete(&self) -> bool {
         self.closed.is_empty()
     }
 }
 
 /// Resources whose objects are always decoded, because they contain certificates or refer to them.
-const ALWAYS: [&str; 12] = [
+const ALWAYS_DECODED: [&str; 12] = [
     "certificatesigningrequests",
     "configmaps",
     "cronjobs",
@@ -66,8 +67,9 @@ const ALWAYS: [&str; 12] = [
     "validatingwebhookconfigurations",
 ];
 
-/// The metadata is not searched, and these fields are most of it.
-static SEARCHED: LazyLock<Fields> = LazyLock::new(|| {
+/// The fields to decode. The metadata is not searched for certificates, so its largest fields are
+/// skipped.
+static SEARCHED_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
     Fields::without(["metadata.managedFields", "metadata.annotations", "metadata.labels"])
 });
 
@@ -79,11 +81,11 @@ pub(crate) struct Gathered {
 }
 
 /// An object; or its resource, and the reason why it could not be read.
-pub(crate) type Piece = Result<Object, (String, kube::Error)>;
+pub(crate) type DecodedObject = Result<Object, (String, kube::Error)>;
 
-impl Sink<Piece> for Gathered {
-    fn push(&mut self, piece: Piece) -> io::Result<()> {
-        match piece {
+impl Sink<DecodedObject> for Gathered {
+    fn push(&mut self, decoded: DecodedObject) -> io::Result<()> {
+        match decoded {
             Ok(object) => self.certificates.add(&object),
             Err((resource, reason)) => self.closed.count(resource, &reason),
         }
@@ -91,20 +93,27 @@ impl Sink<Piece> for Gathered {
     }
 }
 
-/// Lists the certificates in all objects. A certificate counts as expiring if it expires within `soon` after `now`.
+/// Lists the certificates in all objects. A certificate counts as expiring if it expires within
+/// `soon` after `now`.
 ///
 /// # Errors
-/// If the input or the encryption configuration cannot be read, the input has no Kubernetes objects, or the revision is
-/// compacted or in the future.
+/// If the input or the encryption configuration cannot be read, the input has no Kubernetes
+/// objects, or the revision is compacted or in the future.
 pub fn certs(
     path: &Path,
     options: &Options,
     (now, soon): (SystemTime, Duration),
     progress: &dyn Progress,
 ) -> Result<Answered<Certs>, Error> {
-    let gathered =
-        each(path, options, progress, |key| options.is_within(key), open, |_| Gathered::default())?;
-    finish(gathered, |Gathered { certificates: found, closed }| {
+    let gathered = each_object(
+        path,
+        options,
+        progress,
+        |key| options.is_within(key),
+        open,
+        |_| Gathered::default(),
+    )?;
+    into_answer(gathered, |Gathered { certificates: found, closed }| {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         Certs {
             signers: found.signers(),
@@ -116,10 +125,13 @@ pub fn certs(
 }
 
 /// Decodes an object if it may contain certificates or refer to them.
-pub(crate) fn open(stored: &Stored<'_>, configuration: Option<&Configuration>) -> Option<Piece> {
-    let object = stored.plain(configuration).and_then(|plain| {
-        let is_wanted = ALWAYS.contains(&stored.key.resource) || may_hold(&plain);
-        is_wanted.then(|| Object::decode_fields(&plain, &SEARCHED)).transpose()
+pub(crate) fn open(
+    stored: &Stored<'_>,
+    configuration: Option<&Configuration>,
+) -> Option<DecodedObject> {
+    let object = stored.plaintext(configuration).and_then(|plaintext| {
+        let is_wanted = ALWAYS_DECODED.contains(&stored.key.resource) || may_hold(&plaintext);
+        is_wanted.then(|| Object::decode_fields(&plaintext, &SEARCHED_FIELDS)).transpose()
     });
     object.map_err(|reason| (stored.resource(), reason)).transpose()
 }

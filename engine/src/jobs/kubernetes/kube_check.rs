@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::{
     kube::{Flawed, Flaws, Options, known_resources},
     kube_changes::{Change, walk},
-    kube_read::{ClosedObjects, Stored, configuration, pass},
+    kube_read::{ClosedObjects, Stored, configuration, render_to_sink},
     kube_store::{Store, ask_checked_store},
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// What an API server would make of the objects.
+/// The result of reading every object as an API server would.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Checked {
@@ -43,35 +43,39 @@ pub struct Checked {
     pub decrypts_nothing: bool,
 }
 
-/// Reads every object as an API server would that has the encryption configuration of `options`. If the SHA-256 of a
-/// snapshot fails, the state has a remark.
+/// Reads every object as an API server would that has the encryption configuration of `options`. If
+/// the SHA-256 of a snapshot fails, the state has a remark.
 ///
 /// # Errors
-/// If the input or the encryption configuration cannot be read, the input has no Kubernetes objects or those of several
-/// clusters, or the revision is compacted or in the future.
+/// If the input or the encryption configuration cannot be read, the input has no Kubernetes objects
+/// or those of several clusters, or the revision is compacted or in the future.
 pub fn check(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
     let options = &options.at_moment(path, Reach::Db, progress)?;
-    let keys = options.encryption_config.as_deref().map(configuration).transpose()?;
+    let encryption = options.encryption_config.as_deref().map(configuration).transpose()?;
     ask_checked_store(path, (options, &options.reading), false, progress, |store| {
         store.require_objects()?;
         store.require_namespace(options)?;
         require_one_cluster(store).map_err(|error| error.at(path))?;
-        let judge =
-            Judge { resources: known_resources(store, keys.as_ref())?, keys: keys.as_ref() };
-        let listed = store.layout.objects().chain(misplaced(store));
-        let listed = Vec::from_iter(listed.filter(|(_, key)| options.is_within(key)));
-        let mut found = Gathered::default();
-        let look = |one: &Stored<'_>| {
-            let flaw = judge.flaw(one).map_err(|why| (one.resource(), why));
-            Some(CheckedObject { flaw, is_encrypted: Encrypted::parse(one.value).is_some() })
+
+        let finder = FlawFinder {
+            resources: known_resources(store, encryption.as_ref())?,
+            encryption: encryption.as_ref(),
         };
-        pass(store.view, &listed, progress, look, &mut found)?;
-        let Gathered { objects, mut flaws, closed, decrypted, undecrypted } = found;
-        judge.add_sound_revisions(store, &mut flaws.broken, progress)?;
+        let keys = store.layout.objects().chain(misplaced_keys(store));
+        let keys = Vec::from_iter(keys.filter(|(_, key)| options.is_within(key)));
+        let mut totals = CheckTotals::default();
+        let check_object = |stored: &Stored<'_>| {
+            let flaw = finder.flaw(stored).map_err(|reason| (stored.resource(), reason));
+            Some(CheckedObject { flaw, is_encrypted: Encrypted::parse(stored.value).is_some() })
+        };
+        render_to_sink(store.view, &keys, progress, check_object, &mut totals)?;
+
+        let CheckTotals { objects, mut flaws, closed, decrypted, undecrypted } = totals;
+        finder.add_sound_revisions(store, &mut flaws.broken, progress)?;
         Ok(Checked {
             revision: store.view.revision(),
             objects,
@@ -82,7 +86,7 @@ pub fn check(
     })
 }
 
-/// Each cluster has its own definitions and keys.
+/// Rejects a store with several clusters, because each has its own definitions and encryption keys.
 fn require_one_cluster(store: &Store<'_>) -> Result<(), Error> {
     let [one, other, ..] = store.layout.coverage.clusters.as_slice() else { return Ok(()) };
     let message = format!(
@@ -91,10 +95,10 @@ fn require_one_cluster(store: &Store<'_>) -> Result<(), Error> {
     Err(Error::new(Cause::Option(message.into())))
 }
 
-/// The keys that name no object, but are part of a list.
-fn misplaced<'a>(store: &Store<'a>) -> Vec<(&'a [u8], ObjectKey<'a>)> {
+/// Returns the keys that name no object, but that an API server reads when it lists a resource.
+fn misplaced_keys<'a>(store: &Store<'a>) -> Vec<(&'a [u8], ObjectKey<'a>)> {
     let mut found = Vec::new();
-    for prefix in store.layout.in_use() {
+    for prefix in store.layout.prefixes_in_use() {
         let keys = store.view.keys(prefix.as_bytes()).iter().copied();
         found.extend(keys.filter_map(|key| Some((key, ObjectKey::misplaced(&prefix, key)?))));
     }
@@ -102,31 +106,38 @@ fn misplaced<'a>(store: &Store<'a>) -> Vec<(&'a [u8], ObjectKey<'a>)> {
     found
 }
 
-struct Judge<'j> {
+/// Checks objects against the resources and the encryption configuration of their cluster.
+struct FlawFinder<'j> {
     resources: Resources,
-    keys: Option<&'j Configuration>,
+    encryption: Option<&'j Configuration>,
 }
 
-impl Judge<'_> {
+impl FlawFinder<'_> {
+    /// Returns the flaw of an object, or an error if it is encrypted and cannot be checked. A fatal
+    /// flaw takes precedence over an unsuitable provider, which takes precedence over a warning.
     fn flaw(&self, stored: &Stored<'_>) -> Result<Option<Flawed>, kube::Error> {
         let resource = self.resources.of(stored.key.group, stored.key.resource);
-        match Flawed::find(stored, resource.map(AsRef::as_ref), self.keys) {
+        match Flawed::find(stored, resource.map(AsRef::as_ref), self.encryption) {
             Ok(Some(found)) if found.is_fatal => Ok(Some(found)),
-            found => self.locked(stored).map_or(found, |locked| Ok(Some(locked))),
+            found => self.provider_flaw(stored).map_or(found, |flawed| Ok(Some(flawed))),
         }
     }
 
-    /// An API server tries only the providers that its configuration lists for the resource.
-    fn locked(&self, stored: &Stored<'_>) -> Option<Flawed> {
+    /// Returns a flaw if no configured provider can read an object. An API server tries only the
+    /// providers that its configuration lists for the resource.
+    fn provider_flaw(&self, stored: &Stored<'_>) -> Option<Flawed> {
         let Stored { key, etcd_key, value, .. } = *stored;
-        let keys = self.keys.filter(|_| !key.is_internal())?;
+        let configuration = self.encryption.filter(|_| !key.is_internal())?;
         let encrypted = Encrypted::parse(value);
-        let storage = audit(Some(keys), (key.group, key.resource), etcd_key, encrypted.as_ref());
-        let plain = "the object is not encrypted, and the API server cannot read it because the encryption configuration has no identity provider";
-        (storage.state == Some(State::Closed))
-            .then(|| Flawed::locked(stored, storage.reason.as_deref().unwrap_or(plain)))
+        let storage =
+            audit(Some(configuration), (key.group, key.resource), etcd_key, encrypted.as_ref());
+        let unencrypted = "the object is not encrypted, and the API server cannot read it because the encryption configuration has no identity provider";
+        (storage.state == Some(State::Closed)).then(|| {
+            Flawed::configuration_flaw(stored, storage.reason.as_deref().unwrap_or(unencrypted))
+        })
     }
 
+    /// Searches the history for the last revision at which each `broken` object had no flaw.
     fn add_sound_revisions<'a>(
         &self,
         store: &Store<'a>,
@@ -138,7 +149,8 @@ impl Judge<'_> {
         if wanted.is_empty() {
             return Ok(());
         }
-        let mut last = HashMap::new();
+
+        let mut last_sound = HashMap::new();
         walk(
             (store.space, store.view),
             prefixes,
@@ -146,7 +158,7 @@ impl Judge<'_> {
             progress,
             |key| wanted.contains(key),
             |change: &Change<'a>| {
-                // What was deleted was another object.
+                // Versions before a deletion belong to another object with the same name.
                 if change.record.key.tombstone {
                     return Some((change.record.kv.key, None));
                 }
@@ -154,19 +166,21 @@ impl Judge<'_> {
                 was_sound.then(|| (change.record.kv.key, change.revision().checked_sub(1)))
             },
             |(key, revision)| {
-                last.insert(key, revision);
+                last_sound.insert(key, revision);
                 Ok(())
             },
         )?;
-        for one in broken {
-            one.sound_revision = last.get(one.key.0.as_slice()).copied().flatten();
+
+        for flawed in broken {
+            flawed.sound_revision = last_sound.get(flawed.key.0.as_slice()).copied().flatten();
         }
         Ok(())
     }
 }
 
+/// Collects the results of the checks.
 #[derive(Default)]
-struct Gathered {
+struct CheckTotals {
     objects: u64,
     flaws: Flaws,
     closed: ClosedObjects,
@@ -174,13 +188,15 @@ struct Gathered {
     undecrypted: u64,
 }
 
+/// The result of checking one object.
 struct CheckedObject {
-    /// The error has its resource, and the reason why it could not be checked.
+    /// The flaw, if any. An error has the object's resource, and the reason why it could not be
+    /// checked.
     flaw: Result<Option<Flawed>, (String, kube::Error)>,
     is_encrypted: bool,
 }
 
-impl Sink<CheckedObject> for Gathered {
+impl Sink<CheckedObject> for CheckTotals {
     fn push(&mut self, object: CheckedObject) -> io::Result<()> {
         match object.flaw {
             Ok(flawed) => {
@@ -188,7 +204,7 @@ impl Sink<CheckedObject> for Gathered {
                 self.undecrypted += u64::from(object.is_encrypted && is_locked);
                 self.decrypted += u64::from(object.is_encrypted && !is_locked);
                 self.objects += 1;
-                flawed.into_iter().for_each(|one| self.flaws.add(one));
+                flawed.into_iter().for_each(|flawed| self.flaws.add(flawed));
             }
             Err((resource, reason)) => self.closed.count(resource, &reason),
         }

@@ -1,5 +1,5 @@
-//! Looks for values that were changed behind etcd's back. Such an object keeps its `managedFields`, so a job would attribute the
-//! change to the last client that wrote it.
+//! Looks for values that were changed in the db without going through etcd. Such an object keeps
+//! its `managedFields`, so a job would attribute the change to the last client that wrote it.
 
 use serde::Serialize;
 
@@ -14,7 +14,8 @@ use crate::{
     recovery::diagnose::against_log,
 };
 
-/// Which values were compared with a member's WAL. Nothing else shows an edit of the db: a later snapshot gets a right digest.
+/// Says which values were compared with a member's WAL. Only this comparison reveals an edit of the
+/// db, because a later snapshot of it has a valid checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -29,7 +30,8 @@ pub enum Compared {
     Oldest,
 }
 
-/// Compares `input` with its log. `reading` must be the options that it was opened with.
+/// Compares the values of `input` with its WAL, and returns how many of them that covers and the
+/// findings that are worse than a note. `reading` must be the options that it was opened with.
 pub(super) fn changed_values(
     input: &Input,
     reading: &Options,
@@ -38,15 +40,15 @@ pub(super) fn changed_values(
     if input.is_wal_only() {
         return Ok((Compared::Nothing, Vec::new()));
     }
-    let against = against_log(input, reading, progress)?;
-    let compared = match &against {
-        Some(against) if against.has_compared_all_records => Compared::All,
+    let comparison = against_log(input, reading, progress)?;
+    let compared = match &comparison {
+        Some(comparison) if comparison.has_compared_all_records => Compared::All,
         Some(_) if input.wal_replay().is_some_and(|it| it.broken.is_some()) => Compared::Oldest,
         Some(_) => Compared::Newest,
         None if input.wal_replay().is_some_and(|it| it.base == Base::Empty) => Compared::All,
         None => Compared::Nothing,
     };
-    let mut findings = against.map(|it| it.findings).unwrap_or_default();
+    let mut findings = comparison.map(|it| it.findings).unwrap_or_default();
     findings.retain(|finding| finding.severity != Severity::Note);
     Ok((compared, findings))
 }

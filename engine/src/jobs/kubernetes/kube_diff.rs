@@ -8,7 +8,7 @@ use super::{
     kube_history::ObjectName,
     kube_read::{Stored, configuration},
     kube_store::Layout,
-    kube_writers::ENTRIES,
+    kube_writers::AUTHOR_FIELDS,
 };
 use crate::{
     base::collections::StableSort,
@@ -37,12 +37,13 @@ const BATCH: usize = 1024;
 pub struct Options {
     /// How the inputs are read, and their revisions.
     pub inputs: diff::Options,
-    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has objects.
+    /// Prefix of the API server's keys, its `--etcd-prefix`; `None` to read every prefix that has
+    /// objects.
     pub prefix: Option<String>,
-    /// Include only objects in this namespace; `None` for all objects.
+    /// The only namespace whose objects are compared; `None` for all objects.
     pub namespace: Option<String>,
-    /// Path of the API server's encryption configuration. Without it, encrypted objects are not compared field by
-    /// field.
+    /// Path of the API server's encryption configuration. Without it, encrypted objects are not
+    /// compared field by field.
     pub encryption_config: Option<std::path::PathBuf>,
     /// Fields to compare. Events are included only with [`Shown::all_fields`].
     pub shown: Shown,
@@ -98,7 +99,8 @@ pub struct Difference {
     pub revision_before: Option<i64>,
     /// The object's revision on the second side; `None` if that side does not have it.
     pub revision_after: Option<i64>,
-    /// The clients that wrote the object in between, as far as its `managedFields` show. The latest comes last.
+    /// The clients that wrote the object in between, as far as its `managedFields` show. The latest
+    /// comes last.
     pub authors: Vec<Author>,
     /// The fields that differ; `None` for created, deleted and unreadable objects.
     pub fields: Option<Vec<FieldChange>>,
@@ -129,7 +131,8 @@ pub enum Became {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Diff<S> {
-    /// The differences, sorted by resource and then in the order in which an API server lists objects.
+    /// The differences, sorted by resource and then in the order in which an API server lists
+    /// objects.
     pub objects: Long<Head, S>,
     /// Numbers of differences.
     pub counts: Counts,
@@ -137,12 +140,12 @@ pub struct Diff<S> {
     pub states: Vec<StateRead>,
 }
 
-/// Compares the objects of `before` with those of `after`, or two revisions of `before`. Calls `begin` to create a
-/// sink, and `render` to convert each difference for it, on several threads.
+/// Compares the objects of `before` with those of `after`, or two revisions of `before`. Calls
+/// `begin` to create a sink, and `render` to convert each difference for it, on several threads.
 ///
 /// # Errors
-/// If an input cannot be read, a page or record is damaged, a revision is compacted or in the future, or the sink
-/// fails.
+/// If an input cannot be read, a page or record is damaged, a revision is compacted or in the
+/// future, or the sink fails.
 pub fn diff<T: Send, S: Sink<T>>(
     before: &Path,
     after: Option<&Path>,
@@ -153,25 +156,27 @@ pub fn diff<T: Send, S: Sink<T>>(
 ) -> Result<Diff<S>, Error> {
     let inputs = options.inputs.at_moments(before, after, progress)?;
     let options = &Options { inputs, ..options.clone() };
-    let by = options.encryption_config.as_deref().map(configuration).transpose()?;
+    let encryption = options.encryption_config.as_deref().map(configuration).transpose()?;
     let question = |sides: [One<'_, '_>; 2]| {
         let ([before, after], compared) = diff::keys(sides, &options.inputs, progress)?;
         let head = Head { before, after };
         let (mut sink, mut counts) = (begin(&head), Counts::default());
-        let comparer = Comparer { sides, by: by.as_ref(), options, compared: &compared };
+        let comparer =
+            Comparer { sides, encryption: encryption.as_ref(), options, compared: &compared };
         let (prefixes, coverage) = comparer.survey(&head.before.path)?;
-        for (_, run) in runs(&compared, &prefixes) {
-            for batch in compared.keys().get(run).unwrap_or_default().chunks(BATCH) {
+        for (_, range) in runs(&compared, &prefixes) {
+            for batch in compared.keys().get(range).unwrap_or_default().chunks(BATCH) {
                 progress.go_on()?;
-                let read = |(key, change): &(&_, _)| comparer.read(&prefixes, key, *change);
-                let found: Vec<Found> = parallel::try_map::<_, _, Error>(batch, read)?;
-                let shown = found.into_iter().filter_map(|found| counts.add(found));
+                let read = |(key, change): &(&_, _)| comparer.compare_key(&prefixes, key, *change);
+                let outcomes: Vec<KeyOutcome> = parallel::try_map::<_, _, Error>(batch, read)?;
+                let shown = outcomes.into_iter().filter_map(|outcome| counts.add(outcome));
                 let shown: Vec<T> = parallel::map_owned(shown, &render);
                 shown.into_iter().try_for_each(|shown| sink.push(shown)).map_err(sink_error)?;
             }
         }
         Ok((Long { head, sink }, counts, coverage))
     };
+
     let ((objects, counts, coverage), mut states) =
         ask_both(before, after, &options.inputs, progress, question)?;
     // The state of the second side comes first.
@@ -181,18 +186,19 @@ pub fn diff<T: Send, S: Sink<T>>(
     Ok(Diff { objects, counts, states })
 }
 
-/// Splits the differing keys of objects into runs of one resource each, and sorts these by resource.
+/// Splits the differing keys of objects into runs of one resource each, and sorts these by
+/// resource.
 fn runs<'a>(
     compared: &mvcc::Diff<'a>,
     prefixes: &Prefixes,
 ) -> Vec<((&'a str, &'a str), Range<usize>)> {
     let mut runs: Vec<((&str, &str), Range<usize>)> = Vec::new();
-    for (place, (key, _)) in compared.keys().iter().enumerate() {
+    for (position, (key, _)) in compared.keys().iter().enumerate() {
         let Some(key) = prefixes.parse(key) else { continue };
         let resource = (key.resource, key.group);
         match runs.last_mut() {
-            Some((last, run)) if *last == resource && run.end == place => run.end = place + 1,
-            _ => runs.push((resource, place..place + 1)),
+            Some((last, run)) if *last == resource && run.end == position => run.end = position + 1,
+            _ => runs.push((resource, position..position + 1)),
         }
     }
     runs.stable_sort_by_key(|(resource, run)| (*resource, run.start));
@@ -200,21 +206,22 @@ fn runs<'a>(
 }
 
 /// The result for a key that differs.
-enum Found {
+enum KeyOutcome {
     /// An object that differs in fields that are shown.
     Object(Difference),
     /// An object that differs only in fields that are not shown.
-    Quiet,
+    OnlyHiddenFields,
     /// An Event.
     Event,
-    /// A key that the options exclude.
-    Other,
+    /// A key that names no object, or that the options exclude.
+    Excluded,
 }
 
 impl Counts {
-    fn add(&mut self, found: Found) -> Option<Difference> {
-        match found {
-            Found::Object(difference) => {
+    /// Counts the outcome for a key, and returns the difference if it is to be shown.
+    fn add(&mut self, outcome: KeyOutcome) -> Option<Difference> {
+        match outcome {
+            KeyOutcome::Object(difference) => {
                 *match difference.change {
                     Became::Created => &mut self.created,
                     Became::Changed => &mut self.changed,
@@ -223,25 +230,27 @@ impl Counts {
                 self.unreadable += u64::from(difference.unreadable.is_some());
                 return Some(difference);
             }
-            Found::Quiet => self.only_fields_not_shown += 1,
-            Found::Event => self.events += 1,
-            Found::Other => {}
+            KeyOutcome::OnlyHiddenFields => self.only_fields_not_shown += 1,
+            KeyOutcome::Event => self.events += 1,
+            KeyOutcome::Excluded => {}
         }
         None
     }
 }
 
+/// Compares the objects at the keys that differ between the two sides.
 struct Comparer<'c, 'a> {
     sides: [One<'c, 'a>; 2],
-    by: Option<&'c Configuration>,
+    encryption: Option<&'c Configuration>,
     options: &'c Options,
     compared: &'c mvcc::Diff<'a>,
 }
 
 impl<'a> Comparer<'_, 'a> {
-    /// Returns the key prefixes of the objects on both sides, and which objects of each side are not read.
+    /// Returns the key prefixes of the objects on both sides, and which objects of each side are
+    /// not read.
     fn survey(&self, path: &Path) -> Result<(Prefixes, [Coverage; 2]), Error> {
-        let [before, after] = self.compared.all_keys().map_err(|error| self.about(error))?;
+        let [before, after] = self.compared.all_keys().map_err(|error| self.locate_error(error))?;
         let before = self.layout(&before, mvcc::Change::Removed)?;
         let mut after = self.layout(&after, mvcc::Change::Added)?;
         before.require_objects(path).or_else(|_| after.require_objects(path))?;
@@ -251,79 +260,91 @@ impl<'a> Comparer<'_, 'a> {
 
     /// Surveys the keys of one side: of the first for `Removed`, and of the second for `Added`.
     fn layout<'k>(&self, keys: &'k [&'a [u8]], side: mvcc::Change) -> Result<Layout<'k>, Error> {
-        let held = |key: &&'k [u8]| {
-            let of = self.compared.difference(key, side).map_err(|error| self.about(error))?;
-            Ok(of.before.or(of.after).map_or(Held::Other, |record| Held::of(key, record.kv.value)))
+        let content_of = |key: &&'k [u8]| {
+            let records =
+                self.compared.difference(key, side).map_err(|error| self.locate_error(error))?;
+            Ok(records
+                .before
+                .or(records.after)
+                .map_or(Held::Other, |record| Held::of(key, record.kv.value)))
         };
-        Layout::survey(keys, self.options.prefix.as_deref(), &|keys| parallel::try_map(keys, held))
+        Layout::survey(keys, self.options.prefix.as_deref(), &|keys| {
+            parallel::try_map(keys, content_of)
+        })
     }
 
-    fn about(&self, error: mvcc::Error) -> Error {
+    /// Adds the path of the input to which `error` belongs.
+    fn locate_error(&self, error: mvcc::Error) -> Error {
         diff::about(error, self.sides[0], self.sides[1])
     }
 
-    fn read(
+    /// Decodes both versions of the object at a key that differs, and describes the difference.
+    fn compare_key(
         &self,
         prefixes: &Prefixes,
         etcd_key: &'a [u8],
         change: mvcc::Change,
-    ) -> Result<Found, Error> {
-        let Some(key) = prefixes.parse(etcd_key) else { return Ok(Found::Other) };
+    ) -> Result<KeyOutcome, Error> {
+        let Some(key) = prefixes.parse(etcd_key) else { return Ok(KeyOutcome::Excluded) };
         let namespace = self.options.namespace.as_deref();
-        if key.is_internal() || namespace.is_some_and(|one| one != key.namespace) {
-            return Ok(Found::Other);
+        if key.is_internal() || namespace.is_some_and(|namespace| namespace != key.namespace) {
+            return Ok(KeyOutcome::Excluded);
         }
         if key.is_event() && !self.options.shown.all_fields {
-            return Ok(Found::Event);
+            return Ok(KeyOutcome::Event);
         }
-        let of = self.compared.difference(etcd_key, change).map_err(|error| self.about(error))?;
-        let lacks = |side: One<'_, '_>, record: Option<mvcc::Record<'_>>| {
+
+        let records =
+            self.compared.difference(etcd_key, change).map_err(|error| self.locate_error(error))?;
+        let is_uncommitted = |side: One<'_, '_>, record: Option<mvcc::Record<'_>>| {
             record.is_some_and(|record| side.committed.lacks(record.kv.mod_revision))
         };
-        let mut found = Difference {
+        let mut difference = Difference {
             object: (&key).into(),
             change: match change {
                 mvcc::Change::Added => Became::Created,
                 mvcc::Change::Changed => Became::Changed,
                 mvcc::Change::Removed => Became::Deleted,
             },
-            revision_before: of.before.map(|record| record.kv.mod_revision),
-            revision_after: of.after.map(|record| record.kv.mod_revision),
+            revision_before: records.before.map(|record| record.kv.mod_revision),
+            revision_after: records.after.map(|record| record.kv.mod_revision),
             authors: Vec::new(),
             fields: None,
             more_fields: 0,
             unreadable: None,
-            uncommitted: lacks(self.sides[0], of.before) || lacks(self.sides[1], of.after),
+            uncommitted: is_uncommitted(self.sides[0], records.before)
+                || is_uncommitted(self.sides[1], records.after),
         };
         if change == mvcc::Change::Removed {
-            return Ok(Found::Object(found));
+            return Ok(KeyOutcome::Object(difference));
         }
-        // Of a created object, only its authors are shown.
-        let fields = (change == mvcc::Change::Added).then_some(&*ENTRIES);
+
+        // Only the authors of a created object are shown, so its other fields are not decoded.
+        let fields = (change == mvcc::Change::Added).then_some(&*AUTHOR_FIELDS);
         let object = |record: Option<mvcc::Record<'_>>| {
             record.map(|record| self.decode(key, &record, fields)).transpose()
         };
-        match (object(of.before), object(of.after)) {
+        match (object(records.before), object(records.after)) {
             (Ok(before), Ok(Some(after))) => {
                 let before = before.map(Object::into_json);
-                found.authors = writers_since(before.as_ref(), after.json());
+                difference.authors = writers_since(before.as_ref(), after.json());
                 let is_secret = key.is_secret() || after.kind() == "Secret";
                 if before.is_some() {
                     let shown = self.options.shown;
                     let Changes { fields, more } =
                         compare(before, Some(after.into_json()), shown, is_secret);
                     if fields.is_empty() {
-                        return Ok(Found::Quiet);
+                        return Ok(KeyOutcome::OnlyHiddenFields);
                     }
-                    (found.fields, found.more_fields) = (Some(fields), more);
+                    (difference.fields, difference.more_fields) = (Some(fields), more);
                 }
             }
             (Err(reason), _) | (_, Err(reason)) if change == mvcc::Change::Changed => {
-                found.unreadable = Some(reason.to_string());
+                difference.unreadable = Some(reason.to_string());
             }
             _ => {}
         }
-        Ok(Found::Object(found))
+        Ok(KeyOutcome::Object(difference))
     }
 
     fn decode(
@@ -333,7 +354,8 @@ impl<'a> Comparer<'_, 'a> {
         fields: Option<&Fields>,
     ) -> Result<Object, kube::Error> {
         let (etcd_key, value, revision) = (record.kv.key, record.kv.value, record.kv.mod_revision);
-        let plain = Stored { key, etcd_key, value, revision }.plain(self.by)?;
-        fields.map_or_else(|| Object::decode(&plain), |it| Object::decode_fields(&plain, it))
+        let plaintext = Stored { key, etcd_key, value, revision }.plaintext(self.encryption)?;
+        fields
+            .map_or_else(|| Object::decode(&plaintext), |it| Object::decode_fields(&plaintext, it))
     }
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     kube::Options,
-    kube_read::{Stored, each, finish},
+    kube_read::{Stored, each_object, into_answer},
 };
 use crate::{
     base::progress::Progress,
@@ -37,46 +37,54 @@ pub struct StoredAlike {
     pub storage: Storage,
     /// Number of objects.
     pub objects: usize,
-    /// The objects, as `NAMESPACE/NAME` or `NAME`. Empty if all objects of the resource are unencrypted and should be.
+    /// The objects, as `NAMESPACE/NAME` or `NAME`. Empty if all objects of the resource are
+    /// unencrypted and should be.
     pub names: Vec<String>,
 }
 
 impl Encryption {
-    /// Returns whether every object is stored as the configuration requires, as far as this can be known. Without a
-    /// configuration, this is always true.
+    /// Returns whether every object is stored as the configuration requires, as far as this can be
+    /// known. Without a configuration, this is always true.
     pub fn is_current(&self) -> bool {
-        let is_other = |alike: &StoredAlike| {
+        let violates_configuration = |alike: &StoredAlike| {
             matches!(alike.storage.state, Some(State::Outdated | State::Closed))
         };
-        !self.storage.iter().any(is_other)
+        !self.storage.iter().any(violates_configuration)
     }
 }
 
 /// Names of objects by resource and storage.
 #[derive(Default)]
-struct Gathered(BTreeMap<(String, Storage), Vec<String>>);
+struct NamesByStorage(BTreeMap<(String, Storage), Vec<String>>);
 
-impl Sink<(String, Storage, String)> for Gathered {
+impl Sink<(String, Storage, String)> for NamesByStorage {
     fn push(&mut self, (resource, storage, name): (String, Storage, String)) -> io::Result<()> {
         self.0.entry((resource, storage)).or_default().push(name);
         Ok(())
     }
 }
 
-/// Determines which objects are unencrypted, and which provider and key encrypted the others. With an encryption
-/// configuration, decrypts each object, and finds those that the API server would store differently today.
+/// Determines which objects are unencrypted, and which provider and key encrypted the others. With
+/// an encryption configuration, decrypts each object, and finds those that the API server would
+/// store differently today.
 ///
 /// # Errors
-/// If the input or the encryption configuration cannot be read, the input has no Kubernetes objects, or the revision is
-/// compacted or in the future.
+/// If the input or the encryption configuration cannot be read, the input has no Kubernetes
+/// objects, or the revision is compacted or in the future.
 pub fn encryption(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Encryption>, Error> {
-    let gathered =
-        each(path, options, progress, |key| options.is_within(key), look, |_| Gathered::default())?;
-    finish(gathered, |Gathered(found)| {
+    let gathered = each_object(
+        path,
+        options,
+        progress,
+        |key| options.is_within(key),
+        classify_object,
+        |_| NamesByStorage::default(),
+    )?;
+    into_answer(gathered, |NamesByStorage(found)| {
         let alike = |((resource, storage), names): (_, Vec<_>)| StoredAlike {
             resource,
             storage,
@@ -84,8 +92,10 @@ pub fn encryption(
             names,
         };
         let mut storage: Vec<_> = found.into_iter().map(alike).collect();
-        for same in storage.chunk_by_mut(|a, b| a.resource == b.resource) {
-            if let [only] = same
+
+        // Names are omitted for resources that are rightly unencrypted.
+        for same_resource in storage.chunk_by_mut(|a, b| a.resource == b.resource) {
+            if let [only] = same_resource
                 && only.storage.provider == "identity"
                 && matches!(only.storage.state, None | Some(State::Current))
             {
@@ -96,7 +106,8 @@ pub fn encryption(
     })
 }
 
-fn look(
+/// Returns an object's resource, how it is stored, and its name as `NAMESPACE/NAME` or `NAME`.
+fn classify_object(
     stored: &Stored<'_>,
     configuration: Option<&Configuration>,
 ) -> Option<(String, Storage, String)> {

@@ -35,7 +35,7 @@ pub(crate) struct Stored<'r> {
 
 impl<'r> Stored<'r> {
     /// Returns the value, decrypted if necessary.
-    pub(crate) fn plain(
+    pub(crate) fn plaintext(
         &self,
         configuration: Option<&Configuration>,
     ) -> Result<Cow<'r, [u8]>, kube::Error> {
@@ -51,13 +51,13 @@ impl<'r> Stored<'r> {
     }
 }
 
-/// Passes each object whose key is `wanted` to `render`, in key order, and the results to the sink. Skips objects for
-/// which `render` returns `None`.
+/// Passes each object whose key is `wanted` to `render`, in key order, and the results to the sink.
+/// Skips objects for which `render` returns `None`.
 ///
 /// # Errors
-/// If the input or the encryption configuration cannot be read, a page or record is damaged, the revision is compacted
-/// or in the future, or the sink fails.
-pub(crate) fn each<T: Send, S: Sink<T>>(
+/// If the input or the encryption configuration cannot be read, a page or record is damaged, the
+/// revision is compacted or in the future, or the sink fails.
+pub(crate) fn each_object<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -65,11 +65,11 @@ pub(crate) fn each<T: Send, S: Sink<T>>(
     render: impl Fn(&Stored<'_>, Option<&Configuration>) -> Option<T> + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
-    each_chosen(path, options, progress, |_, _| Ok(&wanted), render, begin)
+    each_chosen_object(path, options, progress, |_, _| Ok(&wanted), render, begin)
 }
 
-/// Like [`each`], if only the store shows which keys are wanted.
-pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
+/// Like [`each_object`], but `choose` builds the filter for the keys once the store is open.
+pub(super) fn each_chosen_object<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -84,11 +84,13 @@ pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
             store.require_objects()?;
         }
         store.require_namespace(options)?;
-        let head = Head { revision: store.view.revision(), prefixes: store.layout.in_use() };
+
+        let head =
+            Head { revision: store.view.revision(), prefixes: store.layout.prefixes_in_use() };
         let wanted = choose(store, configuration.as_ref())?;
         let mut sink = begin(&head);
         let keys: Vec<_> = store.layout.objects().filter(|(_, key)| wanted(key)).collect();
-        pass(
+        render_to_sink(
             store.view,
             &keys,
             progress,
@@ -103,7 +105,7 @@ pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
 ///
 /// # Errors
 /// If a page or record is damaged, the sink fails, or the work was interrupted.
-pub(crate) fn pass<T: Send>(
+pub(crate) fn render_to_sink<T: Send>(
     view: &View<'_>,
     keys: &[(&[u8], ObjectKey<'_>)],
     progress: &dyn Progress,
@@ -147,29 +149,29 @@ pub(crate) fn configuration(path: &Path) -> Result<Configuration, Error> {
     Configuration::parse(&text).map_err(|error| refused(error.to_string()))
 }
 
-/// Converts the content of the sink to the answer.
+/// Converts the content of the sink to the answer, once [`each_object`] has filled it.
 ///
 /// # Errors
 /// If the input has no Kubernetes objects.
-pub(crate) fn finish<S, A>(
+pub(crate) fn into_answer<S, A>(
     answered: Answered<Long<Head, S>>,
-    make: impl FnOnce(S) -> A,
+    convert: impl FnOnce(S) -> A,
 ) -> Result<Answered<A>, Error> {
     let Answered { answer: Long { head, sink }, committed, state } = answered;
     if head.prefixes.is_empty() {
         let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
         return Err(if lacks_db { no_db_records_error() } else { none(None, &[]) }.at(&state.path));
     }
-    Ok(Answered { answer: make(sink), committed, state })
+    Ok(Answered { answer: convert(sink), committed, state })
 }
 
-/// Objects of a resource that could not be read, because they are encrypted or damaged.
+/// The objects of a resource that could not be read, because they are encrypted or damaged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Closed {
     /// The resource, such as `secrets` or `widgets.example.com`.
     pub resource: String,
-    /// The reason.
+    /// The reason why they could not be read.
     pub reason: String,
     /// Number of objects.
     pub objects: usize,

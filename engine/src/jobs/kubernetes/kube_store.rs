@@ -1,4 +1,5 @@
-//! Finds the keys of a store that hold Kubernetes objects, and counts the objects that a job does not read.
+//! Finds the keys of a store that hold Kubernetes objects, and counts the objects that a job does
+//! not read.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -17,13 +18,17 @@ use crate::{
     kubernetes::kube::{Held, ObjectKey, PREFIX, Prefixes, default_prefix},
 };
 
-/// Number of keys that one thread divides into folders.
-const SHARE: usize = 1 << 14;
-/// Maximum number of values that are looked at together.
-const MOST_VALUES: usize = 1 << 20;
+/// Number of keys that one parallel task divides into [`folders`].
+const KEYS_PER_TASK: usize = 1 << 14;
+/// Maximum number of values that are classified in one call.
+const MAX_VALUES_PER_BATCH: usize = 1 << 20;
+/// Maximum number of other prefixes that an error message lists.
+const MAX_LISTED_PREFIXES: usize = 10;
+/// How many keys ahead of the current one [`folders`] prefetches.
+const PREFETCH_DISTANCE: usize = 16;
 
-/// Tells what the values of some keys hold.
-pub(crate) type LookAtValues<'k, 'f> = dyn Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error> + 'f;
+/// Reads the values of some keys, and returns for each whether it is a Kubernetes object.
+pub(crate) type ClassifyValues<'k, 'f> = dyn Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error> + 'f;
 
 /// Consecutive keys of objects below one prefix.
 #[derive(Clone, Copy)]
@@ -39,57 +44,63 @@ impl<'k> Run<'k> {
     }
 }
 
-/// Where a store has its objects.
+/// The key prefixes and the keys below which a store has Kubernetes objects.
 pub(crate) struct Layout<'k> {
     pub(crate) prefixes: Prefixes,
     /// The keys of the objects to read, in order.
     pub(crate) runs: Vec<Run<'k>>,
+    /// The clusters that were found, and the objects that are not read.
     pub(crate) coverage: Coverage,
-    chosen: Option<String>,
+    /// The prefix that the caller asked for, if any.
+    chosen_prefix: Option<String>,
 }
 
 impl<'k> Layout<'k> {
-    /// Surveys the live keys of `input`.
+    /// Finds the objects among the live keys of `input`.
     ///
     /// # Errors
     /// If a page or record is damaged, or the work was interrupted.
     pub(crate) fn of(
         input: &Input,
         view: &'k View<'_>,
-        chosen: Option<&str>,
+        chosen_prefix: Option<&str>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        Self::survey(view.keys(b""), chosen, &|keys| {
+        Self::survey(view.all_keys(), chosen_prefix, &|keys| {
             progress.go_on()?;
             let record = |key: &&'k [u8]| {
                 Ok((*key, view.get(key)?.map(|record| record.kv.value).unwrap_or_default()))
             };
             let records = parallel::try_map::<_, _, Error>(keys, record)?;
-            let held = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
-            Ok(input.values().map(&records, |(_, value)| value, progress, held)?)
+            let content_of = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
+            Ok(input.values().map(&records, |(_, value)| value, progress, content_of)?)
         })
     }
 
-    /// Surveys sorted keys. `look` tells what some of them hold; it is only asked about keys that no known prefix explains.
+    /// Finds the objects among sorted keys. Prefixes are recognised from the keys where possible,
+    /// so `classify` only reads the values of keys outside all known prefixes.
     ///
     /// # Errors
-    /// Those of `look`.
+    /// Those of `classify`.
     pub(crate) fn survey(
         keys: &'k [&'k [u8]],
-        chosen: Option<&str>,
-        look: &LookAtValues<'k, '_>,
+        chosen_prefix: Option<&str>,
+        classify: &ClassifyValues<'k, '_>,
     ) -> Result<Self, Error> {
-        let shares = Vec::from_iter(keys.chunks(SHARE));
-        let folders = parallel::map(&shares, |keys| Vec::from_iter(folders(keys))).concat();
-        let defaults: Vec<&[u8]> =
-            folders.iter().filter_map(|one| default_namespace(one)).collect();
-        let mut prefixes = Prefixes::new(chosen);
-        if prefixes.add_clusters(defaults.iter().copied()).is_empty() {
-            let mut first = folders.iter().filter_map(|folder| folder.first());
-            first.find_map(|key| default_prefix(key)).inspect(|prefix| prefixes.add(prefix));
+        let chunks = Vec::from_iter(keys.chunks(KEYS_PER_TASK));
+        let folders = parallel::map(&chunks, |keys| Vec::from_iter(folders(keys))).concat();
+        let default_namespaces: Vec<&[u8]> =
+            folders.iter().filter_map(|folder| default_namespace_key(folder)).collect();
+
+        // Every cluster has the namespace `default`, whose key shows the cluster's prefix.
+        let mut prefixes = Prefixes::new(chosen_prefix);
+        if prefixes.add_clusters(default_namespaces.iter().copied()).is_empty() {
+            let mut first_keys = folders.iter().filter_map(|folder| folder.first());
+            first_keys.find_map(|key| default_prefix(key)).inspect(|prefix| prefixes.add(prefix));
         }
-        let strays = discover(&folders, &mut prefixes, look)?;
-        let clusters = defaults.iter().filter_map(|key| {
+        let strays = discover_prefixes(&folders, &mut prefixes, classify)?;
+
+        let clusters = default_namespaces.iter().filter_map(|key| {
             let (prefix, object) = prefixes.find(key)?;
             (prefixes.reads(prefix) && object.is_namespace()).then(|| prefix.to_owned())
         });
@@ -99,13 +110,15 @@ impl<'k> Layout<'k> {
             strays: strays.len() as u64,
             first_stray: strays.first().map(|key| key.to_vec()),
         };
+
+        // Consecutive folders with the same prefix form a run.
         let prefix = |folder: &[&'k [u8]]| Some(prefixes.find(folder.first()?)?.0);
-        let owned = parallel::map(&folders, |one| (prefix(one), one.len()));
+        let folder_prefixes = parallel::map(&folders, |folder| (prefix(folder), folder.len()));
         let (mut runs, mut rest) = (Vec::new(), keys);
-        for same in owned.chunk_by(|a, b| a.0 == b.0) {
-            let (keys, after) = rest.split_at(same.iter().map(|(_, keys)| keys).sum());
+        for same_prefix in folder_prefixes.chunk_by(|a, b| a.0 == b.0) {
+            let (keys, after) = rest.split_at(same_prefix.iter().map(|(_, keys)| keys).sum());
             rest = after;
-            match same.first().and_then(|(prefix, _)| *prefix) {
+            match same_prefix.first().and_then(|(prefix, _)| *prefix) {
                 Some(prefix) if prefixes.reads(prefix) => runs.push(Run { prefix, keys }),
                 Some(prefix) => {
                     let objects = coverage.other_prefixes.entry(prefix.to_owned()).or_default();
@@ -114,7 +127,7 @@ impl<'k> Layout<'k> {
                 None => {}
             }
         }
-        Ok(Self { prefixes, runs, coverage, chosen: chosen.map(str::to_owned) })
+        Ok(Self { prefixes, runs, coverage, chosen_prefix: chosen_prefix.map(str::to_owned) })
     }
 
     /// Iterates over the objects to read, in the order of their keys.
@@ -123,7 +136,7 @@ impl<'k> Layout<'k> {
     }
 
     /// Returns the prefixes that are read and have objects.
-    pub(crate) fn in_use(&self) -> Vec<String> {
+    pub(crate) fn prefixes_in_use(&self) -> Vec<String> {
         let mut prefixes: Vec<&str> = self.runs.iter().map(|run| run.prefix).collect();
         prefixes.sort_unstable();
         prefixes.dedup();
@@ -133,24 +146,28 @@ impl<'k> Layout<'k> {
     /// Rejects a store without objects to read.
     ///
     /// # Errors
-    /// If there are none.
+    /// If there is no such object.
     pub(crate) fn require_objects(&self, path: &Path) -> Result<(), Error> {
         if self.runs.is_empty() {
             let others: Vec<_> = self.coverage.other_prefixes.keys().map(String::as_str).collect();
-            return Err(none(self.chosen.as_deref(), &others).at(path));
+            return Err(none(self.chosen_prefix.as_deref(), &others).at(path));
         }
         Ok(())
     }
 }
 
-/// Returns the error for a store without objects below the `chosen` prefix, or without any. `others` have objects.
-pub(crate) fn none(chosen: Option<&str>, others: &[&str]) -> Error {
-    let others: Vec<_> = others.iter().take(10).map(|one| format!("{one:?}")).collect();
-    let message = match chosen {
-        Some(chosen) if others.is_empty() => format!("no Kubernetes objects below {chosen:?}"),
-        Some(chosen) => {
+/// Returns the error for a store without objects below `chosen_prefix`, or without any objects.
+/// `others` are the prefixes that do have objects.
+pub(crate) fn none(chosen_prefix: Option<&str>, others: &[&str]) -> Error {
+    let others: Vec<_> =
+        others.iter().take(MAX_LISTED_PREFIXES).map(|prefix| format!("{prefix:?}")).collect();
+    let message = match chosen_prefix {
+        Some(chosen_prefix) if others.is_empty() => {
+            format!("no Kubernetes objects below {chosen_prefix:?}")
+        }
+        Some(chosen_prefix) => {
             format!(
-                "no Kubernetes objects under {chosen:?}, but there are some under {}",
+                "no Kubernetes objects under {chosen_prefix:?}, but there are some under {}",
                 others.join(" and ")
             )
         }
@@ -159,8 +176,8 @@ pub(crate) fn none(chosen: Option<&str>, others: &[&str]) -> Error {
     Error::new(Cause::Option(message.into()))
 }
 
-/// Divides sorted keys into folders: consecutive keys that only differ in the name after their last slash. Either all keys
-/// of a folder name objects, or none does.
+/// Divides sorted keys into folders: consecutive keys that only differ in the name after their last
+/// slash. If one key of a folder names an object, they all do.
 fn folders<'k>(keys: &'k [&'k [u8]]) -> impl Iterator<Item = &'k [&'k [u8]]> {
     let folder = |key: &'k [u8]| {
         let (folder, name) = key.split_at(memchr::memrchr(b'/', key)? + 1);
@@ -168,11 +185,11 @@ fn folders<'k>(keys: &'k [&'k [u8]]) -> impl Iterator<Item = &'k [&'k [u8]]> {
     };
     let mut rest = keys;
     std::iter::from_fn(move || {
-        let own = folder(rest.first()?);
-        let others = rest.iter().enumerate().skip(1).take_while(|(at, key)| {
-            // The keys are spread over the whole file.
-            rest.get(at + 16).inspect(|soon| prefetch(soon));
-            own.is_some() && folder(key) == own
+        let current = folder(rest.first()?);
+        let others = rest.iter().enumerate().skip(1).take_while(|(position, key)| {
+            // The keys are spread over the whole file, so the processor cannot predict these reads.
+            rest.get(position + PREFETCH_DISTANCE).inspect(|upcoming| prefetch(upcoming));
+            current.is_some() && folder(key) == current
         });
         let (keys, after) = rest.split_at(1 + others.count());
         rest = after;
@@ -180,37 +197,46 @@ fn folders<'k>(keys: &'k [&'k [u8]]) -> impl Iterator<Item = &'k [&'k [u8]]> {
     })
 }
 
-/// Returns the key of a folder that can be that of the namespace `default`.
-fn default_namespace<'k>(folder: &[&'k [u8]]) -> Option<&'k [u8]> {
+/// Returns the key in `folder` that ends in `/namespaces/default`, if there is one.
+fn default_namespace_key<'k>(folder: &[&'k [u8]]) -> Option<&'k [u8]> {
     let first = *folder.first()?;
-    let place = first.get(..memchr::memrchr(b'/', first)?)?;
-    let keys = if place.ends_with(b"/namespaces") { folder } else { &[] };
+    let parent = first.get(..memchr::memrchr(b'/', first)?)?;
+    let keys = if parent.ends_with(b"/namespaces") { folder } else { &[] };
     keys.iter().copied().find(|key| key.ends_with(b"/default"))
 }
 
-/// Adds the prefixes that the values of unexplained keys show. Returns the keys of objects that stay unexplained.
-fn discover<'k>(
+/// Reads the values of keys outside all known prefixes, and adds the prefixes of the objects among
+/// them. Returns the strays: the keys that have an object, but still no known prefix.
+fn discover_prefixes<'k>(
     folders: &[&'k [&'k [u8]]],
     prefixes: &mut Prefixes,
-    look: &LookAtValues<'k, '_>,
+    classify: &ClassifyValues<'k, '_>,
 ) -> Result<Vec<&'k [u8]>, Error> {
-    let is_open = |key: &[u8], prefixes: &Prefixes| prefixes.find(key).is_none();
-    let open = parallel::filter_map(folders, |one| is_open(one.first()?, prefixes).then_some(*one));
-    let mut open = open.into_iter().flatten().copied();
-    let (mut objects, mut most) = (Vec::new(), 1);
+    let is_unexplained = |key: &[u8], prefixes: &Prefixes| prefixes.find(key).is_none();
+    let unexplained = parallel::filter_map(folders, |folder| {
+        is_unexplained(folder.first()?, prefixes).then_some(*folder)
+    });
+    let mut unexplained = unexplained.into_iter().flatten().copied();
+    let (mut objects, mut batch_size) = (Vec::new(), 1);
     loop {
-        let keys: Vec<_> = open.by_ref().filter(|key| is_open(key, prefixes)).take(most).collect();
+        let keys: Vec<_> = unexplained
+            .by_ref()
+            .filter(|key| is_unexplained(key, prefixes))
+            .take(batch_size)
+            .collect();
         if keys.is_empty() {
-            objects.retain(|key: &&[u8]| is_open(key, prefixes));
+            objects.retain(|key: &&[u8]| is_unexplained(key, prefixes));
             return Ok(objects);
         }
-        // One object explains all keys of its prefix, and in a compressed snapshot, each batch can cost a pass.
-        most = MOST_VALUES.min(most * 4);
-        for (held, key) in look(&keys)?.into_iter().zip(keys) {
-            if let Held::Below(prefix) = held {
+
+        // Batches start small, because a single object explains all keys of its prefix. They grow,
+        // because each can cost a pass over a compressed snapshot.
+        batch_size = MAX_VALUES_PER_BATCH.min(batch_size * 4);
+        for (content, key) in classify(&keys)?.into_iter().zip(keys) {
+            if let Held::Below(prefix) = content {
                 prefixes.add(prefix);
             }
-            objects.extend((held != Held::Other).then_some(key));
+            objects.extend((content != Held::Other).then_some(key));
         }
     }
 }
@@ -218,7 +244,7 @@ fn discover<'k>(
 /// The state of an input at a revision, and where it has objects.
 pub(crate) struct Store<'a> {
     pub(crate) input: &'a Input,
-    /// The history. Of a continuous archive, it may have fewer keys than `view`.
+    /// The history. For a continuous archive, it may have fewer keys than `view`.
     pub(crate) space: &'a KeySpace<'a>,
     pub(crate) view: &'a View<'a>,
     pub(crate) layout: &'a Layout<'a>,
@@ -228,7 +254,7 @@ impl Store<'_> {
     /// Rejects a store without objects to read.
     ///
     /// # Errors
-    /// If there are none.
+    /// If there is no such object.
     pub(crate) fn require_objects(&self) -> Result<(), Error> {
         self.input.require_db_records()?;
         self.layout.require_objects(&self.input.located().path)
@@ -252,7 +278,8 @@ impl Store<'_> {
 /// Answers a question about the objects of an input, and records which of them it could not see.
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the future, or `question` fails.
+/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the
+/// future, or `question` fails.
 pub(crate) fn ask_store<T>(
     path: &Path,
     (options, reading): (&Options, &member::Options),
@@ -262,7 +289,8 @@ pub(crate) fn ask_store<T>(
     ask_past_store(path, (options, reading), false, progress, question)
 }
 
-/// Like [`ask_store`]. With `past`, the revision may be one that only the WAL has; the view is then that of the nearest one.
+/// Like [`ask_store`]. With `past`, the revision may be one that only the WAL has. The view then
+/// shows the nearest revision that the db has.
 pub(super) fn ask_past_store<T>(
     path: &Path,
     (options, reading): (&Options, &member::Options),
@@ -292,7 +320,8 @@ pub(super) fn ask_past_store<T>(
 /// Like [`ask_store`], for objects that may go back into a cluster.
 ///
 /// # Errors
-/// Also if the SHA-256 checksum is wrong and the objects are to be `clean`, because a pipe to kubectl ignores every warning.
+/// Also if the SHA-256 checksum is wrong and the objects are to be `clean`, because a pipe to
+/// kubectl ignores every warning.
 pub(crate) fn ask_checked_store<T>(
     path: &Path,
     (options, reading): (&Options, &member::Options),
@@ -316,7 +345,7 @@ pub(super) fn ask_checked_past_store<T>(
         return ask_past_store(path, (options, reading), past, progress, question);
     }
 
-    // The question may write files, so the check comes first.
+    // The question may write files, so the checksum is checked before it runs.
     let accepts_damage = options.skip_hash_check || reading.skip_hash_check;
     ask_past_store(path, (options, &reading.without_hash_check()), past, progress, |store| {
         if store.input.checksum_damage(progress)?.is_some() && !accepts_damage {
@@ -340,21 +369,24 @@ pub(super) fn with_store<T>(
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<(T, Coverage), Error> {
     let space = input.key_space(progress)?;
-    // Prefixes, definitions and volumes show in other keys than those whose changes were joined.
-    let newest = input
+    // The history of a continuous archive may be limited to the wanted keys. Prefixes, definitions
+    // and volumes are found in other keys, so the view needs the unfiltered state.
+    let unfiltered = input
         .position_in_wal_archive()
         .and_then(|it| it.merged_key_history.as_ref()?.unfiltered_state.clone())
         .map(Input);
-    let view = match &newest {
-        Some(newest) => newest.view(Some(options.revision), progress)?,
+    let view = match &unfiltered {
+        Some(unfiltered) => unfiltered.view(Some(options.revision), progress)?,
         None => View::at(&space, Some(options.revision), progress)?,
     };
+
     let mut layout = Layout::of(input, &view, options.prefix.as_deref(), progress)?;
     if input.has_holes() && layout.runs.is_empty() {
         // No record is left that shows the prefix of the objects in the WAL.
         layout.prefixes.add(PREFIX);
     }
+
     let answer = question(&Store { input, space: &space, view: &view, layout: &layout })?;
-    newest.iter().try_for_each(Input::check)?;
+    unfiltered.iter().try_for_each(Input::check)?;
     Ok((answer, layout.coverage))
 }

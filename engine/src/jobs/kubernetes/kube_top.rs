@@ -28,12 +28,12 @@ use crate::{
     },
 };
 
-/// Depth to which keys are grouped. No object's key has this many parts, so that each group has the objects of one
-/// resource and namespace.
+/// Depth to which keys are grouped. No object's key has this many parts, so that each group has the
+/// objects of one resource and namespace.
 const DEPTH: usize = 16;
-/// Maximum number of parts between the prefix and the name of an object: the group, resource and namespace of a custom
-/// resource.
-const PARTS: usize = 3;
+/// Maximum number of parts between the prefix and the name of an object: the group, resource and
+/// namespace of a custom resource.
+const MAX_PARTS_BEFORE_NAME: usize = 3;
 /// The part after the prefix in keys of namespaces.
 const NAMESPACES: &[u8] = b"/namespaces/";
 
@@ -84,7 +84,8 @@ pub struct Top {
     pub objects: Vec<Object>,
     /// Space that compaction and defragmentation would free.
     pub prediction: Prediction,
-    /// The clients with the most writes since the last compaction, the busiest first; `None` without [`Options::writers`].
+    /// The clients with the most writes since the last compaction, the busiest first; `None`
+    /// without [`Options::writers`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writers: Option<Vec<Writer>>,
 }
@@ -162,12 +163,12 @@ pub struct Object {
     pub version: i64,
 }
 
-/// Computes how much space each resource, namespace and object uses. Memory use does not grow with the number of
-/// versions.
+/// Computes how much space each resource, namespace and object uses. Memory use does not grow with
+/// the number of versions.
 ///
 /// # Errors
-/// If the input has no Kubernetes objects or cannot be read, a page or record is damaged, or the revision is compacted
-/// or in the future.
+/// If the input has no Kubernetes objects or cannot be read, a page or record is damaged, or the
+/// revision is compacted or in the future.
 pub fn top(
     path: &Path,
     options: &Options,
@@ -177,46 +178,55 @@ pub fn top(
     let options = &Options { objects, ..options.clone() };
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
-    let wanted = stats::Options {
+    let stats_options = stats::Options {
         grouping: Grouping { depth: DEPTH, ..Grouping::default() },
         revision: Some(require_non_negative_revision(options.objects.revision)?),
         compaction: None,
-        // The largest objects of a namespace can be anywhere among all.
+        // The largest objects of one namespace need not be among the largest of the cluster.
         most: if options.objects.within.is_some() { usize::MAX } else { options.limit },
     };
+
     ask(path, &options.objects.reading.at_revision(options.objects.revision), progress, |input| {
-        let (top, bytes, _) = measure(input, &wanted, progress, |usage| {
+        let (top, bytes, _) = measure(input, &stats_options, progress, |usage| {
             let mut prefixes = Prefixes::new(options.objects.prefix.as_deref());
             add_prefixes(usage, &mut prefixes);
             let keys = usage.prefixes.iter().map(|group| [group.prefix, b"name"].concat());
             let found = keys.filter_map(|key| Some(prefixes.find(&key)?.0.to_owned()));
-            let (read, others): (Vec<_>, Vec<_>) =
-                found.collect_set().into_iter().partition(|one| prefixes.reads(one));
-            if read.is_empty() {
+            let (read_prefixes, others): (Vec<_>, Vec<_>) =
+                found.collect_set().into_iter().partition(|prefix| prefixes.reads(prefix));
+            if read_prefixes.is_empty() {
                 let others: Vec<_> = others.iter().map(String::as_str).collect();
                 return Err(none(options.objects.prefix.as_deref(), &others).at(path));
             }
-            let counted = Counted { usage, prefixes: &prefixes, read: &read, options };
-            Ok(counted.top(configuration.as_ref()))
+            let summarizer = UsageSummarizer {
+                usage,
+                prefixes: &prefixes,
+                read_prefixes: &read_prefixes,
+                options,
+            };
+            Ok(summarizer.top(configuration.as_ref()))
         })?;
+
         let mut top = Top { bytes, ..top? };
         if options.writers {
-            let count =
-                |store: &Store<'_>| writers(store, options, configuration.as_ref(), progress);
+            let count = |store: &Store<'_>| {
+                busiest_writers(store, options, configuration.as_ref(), progress)
+            };
             top.writers = Some(with_store(input, &options.objects, progress, count)?.0);
         }
         Ok(top)
     })
 }
 
-fn writers(
+/// Counts the writes of each field manager since the last compaction, and returns the busiest.
+fn busiest_writers(
     store: &Store<'_>,
     options: &Options,
-    keys: Option<&Configuration>,
+    encryption: Option<&Configuration>,
     progress: &dyn Progress,
 ) -> Result<Vec<Writer>, Error> {
     let clock = Clock::shared(store.input, progress)?;
-    let mut all = BTreeMap::<String, (Writer, BTreeMap<_, u64>)>::new();
+    let mut writers = BTreeMap::<String, (Writer, BTreeMap<_, u64>)>::new();
     walk(
         (store.space, store.view),
         &store.layout.prefixes,
@@ -225,26 +235,33 @@ fn writers(
         |key| options.objects.is_within(key),
         |change| {
             let not_before = change.written(&clock).not_before.map(|bound| bound.time);
-            Some((writer(change, not_before, keys)?, change.key, change.record.kv.value.len()))
+            Some((
+                writer(change, not_before, encryption)?,
+                change.key,
+                change.record.kv.value.len(),
+            ))
         },
         |(manager, key, bytes)| {
-            let (sums, resources) = counter(&mut all, manager);
+            let (sums, resources) = counter(&mut writers, manager);
             sums.writes += 1;
             sums.bytes += bytes as u64;
             *resources.entry((key.resource, key.group)).or_default() += 1;
             Ok(())
         },
     )?;
-    let mut all = Vec::from_iter(all.into_iter().filter_map(|(manager, (sums, resources))| {
-        let ((resource, group), _) = resources.into_iter().max_by_key(|(_, writes)| *writes)?;
-        Some(Writer { manager, resource: with_group(resource, group), ..sums })
-    }));
-    all.stable_sort_by_key(|one| Reverse(one.writes));
-    all.truncate(options.limit);
-    Ok(all)
+
+    let mut writers =
+        Vec::from_iter(writers.into_iter().filter_map(|(manager, (sums, resources))| {
+            let ((resource, group), _) = resources.into_iter().max_by_key(|(_, writes)| *writes)?;
+            Some(Writer { manager, resource: with_group(resource, group), ..sums })
+        }));
+    writers.stable_sort_by_key(|client| Reverse(client.writes));
+    writers.truncate(options.limit);
+    Ok(writers)
 }
 
-/// Adds the prefixes that have namespaces. Keys below any others count as other keys, because no value is read.
+/// Adds the prefixes below which there are namespaces. Objects below any other prefix count as
+/// other keys, because no value is read to recognise them.
 fn add_prefixes(usage: &Usage<'_>, prefixes: &mut Prefixes) {
     let live = usage.prefixes.iter().filter(|group| group.tally.live.records > 0);
     let namespaces = live.filter(|group| group.prefix.ends_with(NAMESPACES));
@@ -256,16 +273,17 @@ fn add_prefixes(usage: &Usage<'_>, prefixes: &mut Prefixes) {
 }
 
 /// The use of the key space, and the prefixes that distinguish objects from other keys.
-struct Counted<'u, 'a> {
+struct UsageSummarizer<'u, 'a> {
     usage: &'u Usage<'a>,
     prefixes: &'u Prefixes,
     /// The prefixes that are read and have keys.
-    read: &'u [String],
+    read_prefixes: &'u [String],
     options: &'u Options,
 }
 
-impl Counted<'_, '_> {
-    /// Leaves the bytes empty.
+impl UsageSummarizer<'_, '_> {
+    /// Sums the groups of keys by resource and by namespace. The caller fills in [`Top::bytes`] and
+    /// [`Top::writers`].
     fn top(&self, configuration: Option<&Configuration>) -> Top {
         let mut resources = BTreeMap::<String, Tally>::new();
         let mut namespaces = BTreeMap::<String, Tally>::new();
@@ -283,13 +301,16 @@ impl Counted<'_, '_> {
                 None => other_keys.add(&group.tally),
             }
         }
+
         let (resources, other_resources) = largest(resources, self.options.limit);
         let (namespaces, other_namespaces) = largest(namespaces, self.options.limit);
         let resource = |(resource, sums)| Resource { resource, sums };
         let namespace = |(namespace, sums)| Namespace { namespace, sums };
-        let depth = |prefix: &String| prefix.trim_start_matches('/').split('/').count() + PARTS;
-        let is_wanted = |of: &&KeyUse<'_>| {
-            self.options.objects.within.is_none() || self.object(of.key).is_some()
+        let depth = |prefix: &String| {
+            prefix.trim_start_matches('/').split('/').count() + MAX_PARTS_BEFORE_NAME
+        };
+        let is_wanted = |key_use: &&KeyUse<'_>| {
+            self.options.objects.within.is_none() || self.object(key_use.key).is_some()
         };
         let heaviest = self.usage.heaviest.iter().filter(is_wanted).take(self.options.limit);
         Top {
@@ -301,48 +322,58 @@ impl Counted<'_, '_> {
             other_resources,
             namespaces: namespaces.into_iter().map(namespace).collect(),
             other_namespaces,
-            lacks_namespaces: self.read.iter().any(|prefix| self.usage.depth < depth(prefix)),
+            lacks_namespaces: self
+                .read_prefixes
+                .iter()
+                .any(|prefix| self.usage.depth < depth(prefix)),
             other_keys: (&other_keys).into(),
             writers: None,
-            objects: heaviest.map(|key| self.show(key, configuration)).collect(),
+            objects: heaviest.map(|key| self.describe(key, configuration)).collect(),
             prediction: (&self.usage.prediction).into(),
         }
     }
 
+    /// Parses a key, unless it is outside the chosen namespace.
     fn object<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
-        // A group of keys does not tell one Namespace from another.
+        // The Namespace object itself is not included, because all Namespaces are in one group of
+        // keys.
         let within = self.options.objects.within.as_ref();
         self.prefixes.parse(key).filter(|key| within.is_none_or(|name| name == key.namespace))
     }
 
-    fn show(&self, of: &KeyUse<'_>, configuration: Option<&Configuration>) -> Object {
-        let key = self.object(of.key);
+    /// Describes one of the largest keys, and measures the `managedFields` of its object.
+    fn describe(&self, key_use: &KeyUse<'_>, configuration: Option<&Configuration>) -> Object {
+        let key = self.object(key_use.key);
         let managed = key.and_then(|key| {
-            let stored =
-                Stored { key, etcd_key: of.key, value: of.value, revision: of.mod_revision };
-            managed_bytes(&stored.plain(configuration).ok()?)
+            let stored = Stored {
+                key,
+                etcd_key: key_use.key,
+                value: key_use.value,
+                revision: key_use.mod_revision,
+            };
+            managed_bytes(&stored.plaintext(configuration).ok()?)
         });
         Object {
             resource: key.map_or_else(String::new, |key| with_group(key.resource, key.group)),
             namespace: key.map_or("", |key| key.namespace).to_owned(),
             name: key.map_or("", |key| key.name).to_owned(),
-            key: of.key.into(),
-            bytes: of.records.bytes,
-            records: of.records.records,
-            value_bytes: of.value_bytes,
+            key: key_use.key.into(),
+            bytes: key_use.records.bytes,
+            records: key_use.records.records,
+            value_bytes: key_use.value_bytes,
             managed_fields_bytes: managed,
-            version: of.version,
+            version: key_use.version,
         }
     }
 }
 
 /// Returns the entries with the most bytes, and the sum of all others.
-fn largest(all: BTreeMap<String, Tally>, limit: usize) -> (Vec<(String, Sums)>, Others) {
-    let mut all: Vec<(String, Tally)> = all.into_iter().collect();
-    all.stable_sort_by_key(|(_, tally)| Reverse(tally.bytes()));
-    let rest = all.split_off(limit.min(all.len()));
+fn largest(entries: BTreeMap<String, Tally>, limit: usize) -> (Vec<(String, Sums)>, Others) {
+    let mut entries: Vec<(String, Tally)> = entries.into_iter().collect();
+    entries.stable_sort_by_key(|(_, tally)| Reverse(tally.bytes()));
+    let rest = entries.split_off(limit.min(entries.len()));
     let mut sum = Tally::default();
     rest.iter().for_each(|(_, tally)| sum.add(tally));
-    let listed = all.iter().map(|(name, tally)| (name.clone(), tally.into()));
+    let listed = entries.iter().map(|(name, tally)| (name.clone(), tally.into()));
     (listed.collect(), Others { count: rest.len() as u64, sums: (&sum).into() })
 }

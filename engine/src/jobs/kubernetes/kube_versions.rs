@@ -10,10 +10,11 @@ use crate::{
     keyspace::mvcc::Record,
 };
 
-/// What precedes a change.
+/// What is known about the version before a change.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Previous<'a> {
-    /// The version directly before the change; `None` if the object did not exist, or that version is not known.
+    /// The version directly before the change; `None` if the object did not exist, or that version
+    /// is not known.
     pub record: Option<Record<'a>>,
     /// Whether the answer has any earlier version of the object.
     pub is_shown: bool,
@@ -21,28 +22,31 @@ pub(super) struct Previous<'a> {
     pub missing: u64,
 }
 
-/// The last change of an object that took effect, if it is a put.
+/// What is remembered about an object from one change to the next.
 #[derive(Clone, Copy)]
-struct Last<'p, 'a> {
+struct LastChange<'p, 'a> {
+    /// The last change that took effect, if it is a put whose value is known.
     put: Option<MergedChange<'p, 'a>>,
     /// Whether a change with an unknown outcome has followed.
     is_in_doubt: bool,
 }
 
-/// Follows objects through their changes.
-pub(super) struct Chains<'p, 'a> {
-    last_of: HashMap<&'a [u8], Last<'p, 'a>>,
+/// Remembers the last version of each object while changes are read in order.
+pub(super) struct VersionTracker<'p, 'a> {
+    last_changes: HashMap<&'a [u8], LastChange<'p, 'a>>,
     compact_revision: i64,
-    /// Whether the answer has the changes from the WAL. Otherwise they only precede records whose history is compacted.
+    /// Whether the answer has the changes from the WAL. Otherwise they only precede records whose
+    /// history is compacted.
     shows_wal: bool,
 }
 
-impl<'p, 'a> Chains<'p, 'a> {
+impl<'p, 'a> VersionTracker<'p, 'a> {
     pub(super) fn new(compact_revision: i64, shows_wal: bool) -> Self {
-        Self { last_of: HashMap::new(), compact_revision, shows_wal }
+        Self { last_changes: HashMap::new(), compact_revision, shows_wal }
     }
 
-    /// Takes the next change. Unless it `is_newest`, it is kept for the following one.
+    /// Returns the version before `change`, and remembers `change` for the object's next one. If it
+    /// `is_newest`, no change follows, so its memory is saved.
     pub(super) fn follow(
         &mut self,
         change: &MergedChange<'p, 'a>,
@@ -57,23 +61,26 @@ impl<'p, 'a> Chains<'p, 'a> {
         {
             return Previous::default();
         }
-        let mut last = self.last_of.remove(key);
+
+        let mut last = self.last_changes.remove(key);
         if !change.certainly_took_effect() {
-            self.last_of
-                .insert(key, Last { put: last.and_then(|last| last.put), is_in_doubt: true });
+            self.last_changes
+                .insert(key, LastChange { put: last.and_then(|last| last.put), is_in_doubt: true });
         } else if !is_newest && !change.record.key.tombstone {
             let put = Some(*change)
                 .filter(|it| it.wal_details_if_not_in_db().is_none_or(|it| !it.is_value_unknown));
-            self.last_of.insert(key, Last { put, is_in_doubt: false });
+            self.last_changes.insert(key, LastChange { put, is_in_doubt: false });
         }
-        let is_stored = last.and_then(|last| last.put).is_some_and(|put| put.is_in_db);
-        if !self.shows_wal && !is_stored && !is_compacted(change.record.key.revision.main) {
+
+        let is_last_in_db = last.and_then(|last| last.put).is_some_and(|put| put.is_in_db);
+        if !self.shows_wal && !is_last_in_db && !is_compacted(change.record.key.revision.main) {
             last = None;
         }
-        let is_shown = last.is_some() && (self.shows_wal || is_stored);
+        let is_shown = last.is_some() && (self.shows_wal || is_last_in_db);
         let put = last.and_then(|last| last.put);
         let version = put.map(|put| KeyVersion::from_put(&put.record));
         let is_in_doubt = last.is_some_and(|last| last.is_in_doubt);
+
         let missing = if !change.certainly_took_effect()
             || is_in_doubt
             || last.is_some() && !is_shown
@@ -99,17 +106,20 @@ fn is_adjacent(
     if later.version == 1 && !change.record.key.tombstone {
         return false;
     }
+
+    // Use the best evidence: the version numbers, then the revision that a transaction compared,
+    // and last whether both changes come from one gapless source.
     if [put, change].iter().all(|it| KeyVersion::from_put(&it.record).is_known()) {
         return earlier.create_revision == later.create_revision
             && earlier.version.checked_add(1) == Some(later.version);
     }
-    let compared = change.wal_details.and_then(|logged| logged.mod_revision_required_by_txn);
+    let compared = change.wal_details.and_then(|details| details.mod_revision_required_by_txn);
     if let Some(compared) = compared.filter(|_| earlier.mod_revision > 0) {
         return compared == earlier.mod_revision;
     }
-    let is_unbroken = match (put.wal_details, change.wal_details) {
+    let is_contiguous = match (put.wal_details, change.wal_details) {
         (Some(earlier), Some(later)) => earlier.wal_part_index == later.wal_part_index,
         _ => put.is_in_db && change.is_in_db,
     };
-    is_unbroken && !is_in_doubt
+    is_contiguous && !is_in_doubt
 }

@@ -1,4 +1,5 @@
-//! Chooses the keys whose changes a job needs of a continuous archive. The job still selects among them.
+//! Chooses the keys whose changes are read from a continuous archive. This is only a first filter,
+//! and the job still selects among these keys.
 
 use std::sync::Arc;
 
@@ -17,53 +18,60 @@ use crate::{
 
 /// The objects that a job may show.
 #[derive(Clone)]
-pub(super) struct Wanted {
+pub(super) struct WantedObjects {
     /// `TYPE`, `TYPE/NAME` or `TYPE NAME`.
     pub arguments: Vec<String>,
+    /// The requested namespace; `None` for all namespaces.
     pub namespace: Option<String>,
-    /// The objects that are wanted without arguments.
+    /// Whether an object is wanted if there are no arguments.
     pub by_default: fn(&ObjectKey<'_>) -> bool,
 }
 
-impl Wanted {
-    /// How the job reads its input.
-    pub fn reading(self, options: &Options, since: Option<Time>) -> member::Options {
-        let own = options.clone();
-        // The job reads the same state, and reports what fails here.
-        let choose = move |newest: &Arc<Opened>, progress: &dyn Progress| {
-            let filter = |store: &Store<'_>| self.clone().filter(store, &own);
-            Some(with_store(&Input(Arc::clone(newest)), &own, progress, filter).ok()?.0)
+impl WantedObjects {
+    /// Returns the options for opening the input, with a filter for the keys of these objects.
+    pub fn reading_options(self, options: &Options, since: Option<Time>) -> member::Options {
+        let job_options = options.clone();
+        // Errors are ignored here, because the job reads the same state and reports them.
+        let make_filter = move |newest: &Arc<Opened>, progress: &dyn Progress| {
+            let filter = |store: &Store<'_>| self.clone().key_filter(store, &job_options);
+            Some(with_store(&Input(Arc::clone(newest)), &job_options, progress, filter).ok()?.0)
         };
         options.reading.with_changes(WantedChanges {
             first_revision: 0,
             since,
-            key_filter: Some(Arc::new(choose)),
+            key_filter: Some(Arc::new(make_filter)),
             dates_changes_by_other_keys: true,
         })
     }
 
-    fn filter(self, store: &Store<'_>, options: &Options) -> Result<KeyFilter, Error> {
+    /// Builds the filter from the prefixes and resources of `store`. It accepts objects of unknown
+    /// resources, because the arguments may refer to them.
+    fn key_filter(self, store: &Store<'_>, options: &Options) -> Result<KeyFilter, Error> {
         store.require_objects()?;
-        let by = options.encryption_config.as_deref().map(configuration).transpose()?;
+        let encryption = options.encryption_config.as_deref().map(configuration).transpose()?;
         let (resources, prefixes) =
-            (known_resources(store, by.as_ref())?, store.layout.prefixes.clone());
-        // A type that this state lacks may have a deleted definition.
-        let asked = Asked::parse(&self.arguments, &resources).ok();
+            (known_resources(store, encryption.as_ref())?, store.layout.prefixes.clone());
+        // An unknown type is no error, because its definition may have been deleted.
+        let requests = Asked::parse(&self.arguments, &resources).ok();
+
         Ok(Box::new(move |key| {
             let Some(key) = prefixes.parse(key) else { return false };
-            let is_in = self.namespace.as_ref().is_none_or(|namespace| key.belongs_to(namespace));
+            let is_in_namespace =
+                self.namespace.as_ref().is_none_or(|namespace| key.belongs_to(namespace));
             if self.arguments.is_empty() {
-                return is_in && (self.by_default)(&key);
+                return is_in_namespace && (self.by_default)(&key);
             }
-            (is_in || key.namespace.is_empty())
-                && (asked.as_ref().is_none_or(|asked| asked.iter().any(|one| names(one, &key)))
+            (is_in_namespace || key.namespace.is_empty())
+                && (requests
+                    .as_ref()
+                    .is_none_or(|requests| requests.iter().any(|request| names(request, &key)))
                     || resources.of(key.group, key.resource).is_none())
         }))
     }
 }
 
-/// Whether a request names this object, in any namespace.
-pub(in crate::jobs) fn names(asked: &Asked, key: &ObjectKey<'_>) -> bool {
-    (&*asked.resource.group, &*asked.resource.plural) == (key.group, key.resource)
-        && asked.name.as_deref().is_none_or(|name| name == key.name)
+/// Returns whether `request` selects this object by its resource and name, in any namespace.
+pub(in crate::jobs) fn names(request: &Asked, key: &ObjectKey<'_>) -> bool {
+    (&*request.resource.group, &*request.resource.plural) == (key.group, key.resource)
+        && request.name.as_deref().is_none_or(|name| name == key.name)
 }

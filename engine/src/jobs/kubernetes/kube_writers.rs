@@ -13,15 +13,17 @@ use crate::{
     },
 };
 
-/// Maximum number of managers to count separately. Real clusters have a few dozen; a forged file may have any number.
-const MANAGERS: usize = 1024;
+/// Maximum number of managers to count separately. Real clusters have a few dozen; a forged file
+/// may have any number.
+const MAX_MANAGERS: usize = 1024;
 /// Names that take the place of a manager.
 const ENCRYPTED: &str = "(encrypted objects)";
 const UNKNOWN: &str = "(unknown)";
 const OTHERS: &str = "(others)";
 
-/// The entries of `managedFields` without their sets of fields, which are most of an object.
-pub(super) static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
+/// The fields that show who wrote an object. They omit the field sets in `managedFields`, which are
+/// most of an object.
+pub(super) static AUTHOR_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
     Fields::only([
         "metadata.creationTimestamp",
         "metadata.managedFields.manager",
@@ -31,22 +33,23 @@ pub(super) static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
     ])
 });
 
+/// All fields except the field sets in `managedFields`.
 static WITHOUT_FIELD_SETS: LazyLock<Fields> =
     LazyLock::new(|| Fields::without(["metadata.managedFields.fieldsV1"]));
 
-/// Returns the manager that made a change, or in parentheses why it has no name. A deletion has none. The change was
-/// made at `not_before` or later.
+/// Returns the field manager that made a change, or a placeholder in parentheses if it is unknown.
+/// Returns `None` for a deletion. The change was made at `not_before` or later.
 pub(crate) fn writer(
     change: &Change<'_>,
     not_before: Option<Time>,
-    keys: Option<&Configuration>,
+    encryption: Option<&Configuration>,
 ) -> Option<String> {
     if change.record.key.tombstone {
         return None;
     }
-    let found = match manager(change, not_before, keys, Some(&ENTRIES)) {
-        // Only the changed fields tell who wrote twice within a second.
-        Ok(None) if change.before.is_some() => manager(change, not_before, keys, None),
+    let found = match manager(change, not_before, encryption, Some(&AUTHOR_FIELDS)) {
+        // Times have only whole seconds. If they do not show the writer, compare the fields too.
+        Ok(None) if change.before.is_some() => manager(change, not_before, encryption, None),
         found => found,
     };
     Some(match found {
@@ -56,30 +59,31 @@ pub(crate) fn writer(
     })
 }
 
-/// Returns the manager that `fields` show. It is empty for an update of an object without managers.
+/// Decodes `fields` of the object and of its previous version, and returns the manager that they
+/// show. The name is empty for an update of an object without managers.
 fn manager(
     change: &Change<'_>,
     not_before: Option<Time>,
-    keys: Option<&Configuration>,
+    encryption: Option<&Configuration>,
     fields: Option<&Fields>,
 ) -> Result<Option<String>, kube::Error> {
-    let after = decode(&change.stored(&change.record), keys, fields)?;
+    let after = decode(&change.stored(&change.record), encryption, fields)?;
     if change.before.is_some() && authors(None, after.json()).is_empty() {
         return Ok(Some(String::new()));
     }
     let before = change.before.map(|before| {
-        // A second copy of the same sets of fields shows nothing new.
-        let are_known = || have_same_managed_fields(before.kv.value, change.record.kv.value);
-        let fields = fields.or_else(|| are_known().then_some(&*WITHOUT_FIELD_SETS));
-        decode(&change.stored(&before), keys, fields)
+        // If both versions have the same field sets, they need not be decoded twice.
+        let are_unchanged = || have_same_managed_fields(before.kv.value, change.record.kv.value);
+        let fields = fields.or_else(|| are_unchanged().then_some(&*WITHOUT_FIELD_SETS));
+        decode(&change.stored(&before), encryption, fields)
     });
     let before = before.transpose()?;
     let author = changes::writer(change.earlier(before.as_ref()), after.json(), not_before);
     Ok(author.map(|author| author.manager))
 }
 
-/// Returns the counter of a manager. Beyond [`MANAGERS`], all new ones share one.
-pub(crate) fn counter<T: Default>(all: &mut BTreeMap<String, T>, manager: String) -> &mut T {
-    let has_room = all.len() < MANAGERS || all.contains_key(&manager);
-    all.entry(if has_room { manager } else { OTHERS.to_owned() }).or_default()
+/// Returns the counter of a manager. Beyond [`MAX_MANAGERS`], all new ones share one.
+pub(crate) fn counter<T: Default>(counters: &mut BTreeMap<String, T>, manager: String) -> &mut T {
+    let has_room = counters.len() < MAX_MANAGERS || counters.contains_key(&manager);
+    counters.entry(if has_room { manager } else { OTHERS.to_owned() }).or_default()
 }

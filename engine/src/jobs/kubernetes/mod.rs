@@ -1,4 +1,5 @@
-//! Jobs about Kubernetes objects. They join the key space with the module `kube`.
+//! Jobs about Kubernetes objects. They read records from etcd's key space, and decode their values
+//! with the `kubernetes` layer.
 
 pub mod kube;
 pub mod kube_access;

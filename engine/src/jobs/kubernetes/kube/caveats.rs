@@ -1,4 +1,4 @@
-//! Tells in what the objects that `kubectl apply` brings back differ from those that were lost.
+//! Describes how the objects that `kubectl apply` brings back differ from the originals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Omission;
 use crate::kubernetes::kube::Object;
 
-/// What does not come back as it was. Objects are named as `NAMESPACE/NAME`.
+/// Lists what `kubectl apply` does not bring back as it was. Objects are named as `NAMESPACE/NAME`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -22,7 +22,8 @@ pub struct Caveats {
     /// The objects that lose the reference to their controller, each after its kind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub without_owner: Vec<String>,
-    /// The claims of ephemeral volumes. A Pod of the former name does not start beside a claim that it does not own.
+    /// The claims of ephemeral volumes. A Pod of the former name does not start beside a claim that
+    /// it does not own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ephemeral_claims: Vec<String>,
     /// The releases of Helm. Their fields get another manager, with which Helm 4 conflicts.
@@ -34,7 +35,7 @@ pub struct Caveats {
 }
 
 impl Caveats {
-    /// Those of an object that is left out.
+    /// Returns the caveats of an object that is left out.
     pub(in crate::jobs) fn of_omitted(object: &Object, omission: Omission) -> Self {
         let (mut caveats, kind) = (Self::default(), object.kind());
         match omission {
@@ -46,11 +47,11 @@ impl Caveats {
         caveats
     }
 
-    /// Those of an object that comes back. It must still have all its metadata.
+    /// Returns the caveats of an object that is restored. It must still have all its metadata.
     pub(in crate::jobs) fn of(object: &Object) -> Self {
         let name = full_name(object);
         let mut caveats = Self::default();
-        caveats.helm_releases.extend(release(object));
+        caveats.helm_releases.extend(helm_release(object));
         caveats
             .chosen_addresses
             .extend(chosen_address(object).map(|address| (name.clone(), address.to_owned())));
@@ -72,18 +73,22 @@ impl Caveats {
     }
 }
 
+/// Returns `NAMESPACE/NAME`, or `NAME` for a cluster-scoped object.
 fn full_name(object: &Object) -> String {
     [object.namespace(), object.name()].join("/").trim_start_matches('/').to_owned()
 }
 
-/// Helm marks every object of a release, wherever it stores the release itself.
-fn release(object: &Object) -> Option<String> {
+/// Returns the object's Helm release as `NAMESPACE/NAME`. Helm annotates every object of a release,
+/// wherever it stores the release itself.
+fn helm_release(object: &Object) -> Option<String> {
     let name = object.text_at("/metadata/annotations/meta.helm.sh~1release-name")?;
     let namespace = object.text_at("/metadata/annotations/meta.helm.sh~1release-namespace");
     Some(format!("{}/{name}", namespace.unwrap_or(object.namespace())))
 }
 
-/// An address that the API server has allocated has no manager. Without managed fields, nothing tells.
+/// Returns the cluster IP of a Service if a client may have chosen it. An address that the API
+/// server has allocated has no field manager. Without `managedFields`, the two cannot be told
+/// apart.
 fn chosen_address(object: &Object) -> Option<&str> {
     let is_service = (object.api_version(), object.kind()) == ("v1", "Service");
     let address = object.text_at("/spec/clusterIP").filter(|it| is_service && *it != "None")?;
@@ -93,5 +98,5 @@ fn chosen_address(object: &Object) -> Option<&str> {
             .any(|field| manager.pointer(field).is_some())
     };
     let managers = object.json().pointer("/metadata/managedFields").and_then(Value::as_array);
-    managers.is_none_or(|all| all.iter().any(has_chosen)).then_some(address)
+    managers.is_none_or(|managers| managers.iter().any(has_chosen)).then_some(address)
 }

@@ -23,7 +23,7 @@ use crate::{
     jobs::{
         Answered, Sink,
         at::Reach,
-        kubernetes::kube_read::{Stored, configuration, pass},
+        kubernetes::kube_read::{Stored, configuration, render_to_sink},
         kubernetes::kube_store::ask_checked_store,
         reading::sink::sink_error,
         writing::{new_directory, sources},
@@ -35,11 +35,11 @@ use crate::{
     },
 };
 
-/// Maximum length of an escaped name, in bytes. Filesystems usually allow 255, which leaves room for a digest and the
-/// extension.
-const LONGEST_NAME: usize = 200;
+/// Maximum length of an escaped name, in bytes. Filesystems usually allow 255, which leaves room
+/// for a digest and the extension.
+const MAX_NAME_BYTES: usize = 200;
 /// Number of files that are written in parallel.
-const AT_ONCE: usize = 1024;
+const FILES_PER_BATCH: usize = 1024;
 
 /// The result of an export.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -69,15 +69,18 @@ pub struct Unreadable {
     pub reason: String,
 }
 
-/// Writes each object to `cluster/RESOURCE/NAME.yaml` or `namespaces/NAMESPACE/RESOURCE/NAME.yaml` in a new directory.
-/// The directory appears only once all files are on disk. `dry_run` only checks the target and reads the objects.
+/// Writes each object to `cluster/RESOURCE/NAME.yaml` or `namespaces/NAMESPACE/RESOURCE/NAME.yaml`
+/// in a new directory. The directory appears only once all files are on disk. `dry_run` only checks
+/// the target and reads the objects.
 ///
-/// `clean` leaves out the fields that `kubectl apply` would reject, Events, finished Jobs and Pods, and the objects that the cluster
-/// recreates. It writes webhook configurations, policy bindings and APIServices to `webhooks/RESOURCE/NAME.yaml`, which kubectl reads last.
+/// `clean` leaves out the fields that `kubectl apply` would reject, Events, finished Jobs and Pods,
+/// and the objects that the cluster recreates. It writes webhook configurations, policy bindings
+/// and APIServices to `webhooks/RESOURCE/NAME.yaml`, which kubectl reads last.
 ///
 /// # Errors
-/// If the directory exists or cannot be created, the input has no Kubernetes objects, or [`objects`](super::objects) fails.
-/// With `clean`, also if the SHA-256 of a snapshot fails; otherwise that is a finding of the state.
+/// If the directory exists or cannot be created, the input has no Kubernetes objects, or
+/// [`objects`](super::objects) fails. With `clean`, also if the SHA-256 of a snapshot fails;
+/// otherwise that is a finding of the state.
 pub fn export(
     path: &Path,
     target: &Path,
@@ -105,6 +108,8 @@ pub fn export_namespace(
     write_tree(path, target, options, Some(namespace), clean, dry_run, progress)
 }
 
+/// Writes the objects of `namespace`, or all objects, to a temporary directory, and then renames
+/// that to `target`.
 fn write_tree(
     path: &Path,
     target: &Path,
@@ -116,6 +121,7 @@ fn write_tree(
 ) -> Result<Answered<Exported>, Error> {
     let options = &options.at_moment(path, Reach::Db, progress)?;
     let target = new_directory(&sources(path, &options.reading), target, progress)?;
+
     // `clean` removes the status anyway.
     let status = clean.then_some("status");
     let managed = (!options.managed_fields).then_some("metadata.managedFields");
@@ -129,31 +135,34 @@ fn write_tree(
                 write(object.into_json(), Place::Document)
             })
         } else {
-            let value = stored.plain(configuration);
+            let value = stored.plaintext(configuration);
             value.and_then(|value| write_stored(&value, &fields, stored.revision, Place::Document))
         };
-        Some((file(&stored.key, clean), text.map_err(|error| error.to_string())))
+        Some((object_path(&stored.key, clean), text.map_err(|error| error.to_string())))
     };
+
     let exported =
         ask_checked_store(path, (options, &options.reading), clean, progress, |store| {
             store.require_objects()?;
             let (keys, restoring) = match namespace {
                 _ if clean => {
-                    let scope = Scope { namespace, asked: &[], matches: &|_| true };
+                    let scope = Scope { namespace, requests: &[], matches: &|_| true };
                     let (keys, restoring) =
                         namespace::restorable(store, &scope, configuration, progress)?;
                     (keys, Some(restoring))
                 }
-                Some(name) => (namespace::keys(store, name)?, None),
+                Some(name) => (namespace::namespace_keys(store, name)?, None),
                 None => (store.layout.objects().collect(), None),
             };
-            // Each attempt to read the input writes its own tree. The tree of a failed attempt is removed.
+            // Each attempt to read the input writes its own tree. The tree of a failed attempt is
+            // removed.
             let mut tree = Tree::new(&target, dry_run);
             (tree.written.skipped, tree.written.restoring) =
                 (store.layout.coverage.skipped(), restoring);
-            pass(store.view, &keys, progress, render, &mut tree)?;
+            render_to_sink(store.view, &keys, progress, render, &mut tree)?;
             Ok(tree)
         })?;
+
     let Answered { answer: mut tree, committed, state } = exported;
     tree.write().map_err(sink_error)?;
     if let Some(stage) = tree.stage {
@@ -172,62 +181,65 @@ fn sync(stage: &Stage) -> Result<(), IoError> {
     os::sync_file_system(stage.handle()).map_err(IoError::at("sync", stage.path()))
 }
 
-/// Returns the path of an object's file. Names come from the input and can be any text, so characters with a meaning in
-/// paths are escaped.
-fn file(key: &ObjectKey<'_>, clean: bool) -> PathBuf {
-    let resource = part(&with_group(key.resource, key.group));
-    let place = match key.namespace {
+/// Returns the path of an object's file. Names come from the input and can be any text, so
+/// characters with a meaning in paths are escaped.
+fn object_path(key: &ObjectKey<'_>, clean: bool) -> PathBuf {
+    let resource = escape(&with_group(key.resource, key.group));
+    let directory = match key.namespace {
         "" if clean && key.is_applied_last() => PathBuf::from("webhooks"),
         "" => PathBuf::from("cluster"),
-        namespace => Path::new("namespaces").join(part(namespace)),
+        namespace => Path::new("namespaces").join(escape(namespace)),
     };
-    place.join(resource).join(part(key.name) + ".yaml")
+    directory.join(resource).join(escape(key.name) + ".yaml")
 }
 
-/// Escapes a component of a path. Letters, digits and the punctuation of Kubernetes names are kept. Every other byte
-/// becomes `%` and two hex digits, as in URLs.
-fn part(name: &str) -> String {
-    let mut part = String::with_capacity(name.len());
-    for (at, byte) in name.bytes().enumerate() {
-        let plain =
-            byte.is_ascii_alphanumeric() || b"-_:@+=,".contains(&byte) || byte == b'.' && at > 0;
-        if plain {
-            part.push(char::from(byte));
+/// Escapes a component of a path. Letters, digits and the punctuation of Kubernetes names are kept.
+/// Every other byte becomes `%` and two hex digits, as in URLs.
+fn escape(name: &str) -> String {
+    let mut escaped = String::with_capacity(name.len());
+    for (position, byte) in name.bytes().enumerate() {
+        let is_safe = byte.is_ascii_alphanumeric()
+            || b"-_:@+=,".contains(&byte)
+            || byte == b'.' && position > 0;
+        if is_safe {
+            escaped.push(char::from(byte));
         } else {
-            part.push_str(&format!("%{byte:02X}"));
+            escaped.push_str(&format!("%{byte:02X}"));
         }
     }
-    if part.len() > LONGEST_NAME {
+
+    // The digest keeps long names with the same beginning apart.
+    if escaped.len() > MAX_NAME_BYTES {
         let digest = Sha256::digest(name);
-        part.truncate(LONGEST_NAME);
-        part.push('~');
-        part.push_str(&hex::encode(&digest[..8]));
+        escaped.truncate(MAX_NAME_BYTES);
+        escaped.push('~');
+        escaped.push_str(&hex::encode(&digest[..8]));
     }
-    part
+    escaped
 }
 
 /// The tree that one attempt writes.
 struct Tree {
-    /// `None` for a dry run.
+    /// The temporary directory; `None` for a dry run.
     stage: Option<Result<Stage, IoError>>,
     written: Exported,
     /// Files that are not written yet.
-    waiting: Vec<(PathBuf, String)>,
-    /// Number of objects for each file that several objects have in common.
-    shared: HashMap<PathBuf, usize>,
+    pending: Vec<(PathBuf, String)>,
+    /// For each path that several objects map to, the last number that [`numbered`] was given.
+    duplicates: HashMap<PathBuf, usize>,
 }
 
 impl Tree {
     fn new(target: &Path, dry_run: bool) -> Self {
         let stage = (!dry_run).then(|| Stage::directory(target));
         let written = Exported { dry_run, ..Exported::default() };
-        Self { stage, written, waiting: Vec::new(), shared: HashMap::new() }
+        Self { stage, written, pending: Vec::new(), duplicates: HashMap::new() }
     }
 
-    /// Writes the files that are waiting, in parallel.
+    /// Writes the pending files in parallel. A file whose path is taken gets a numbered name.
     fn write(&mut self) -> io::Result<()> {
-        let waiting = std::mem::take(&mut self.waiting);
-        self.written.objects += waiting.len() as u64;
+        let pending = std::mem::take(&mut self.pending);
+        self.written.objects += pending.len() as u64;
         let stage = match &self.stage {
             None => return Ok(()),
             Some(Ok(stage)) => stage.path(),
@@ -235,19 +247,22 @@ impl Tree {
                 return Err(with_context(&error.to_string(), &error.source));
             }
         };
-        let mut names = HashSet::with_capacity(waiting.len());
-        // Decide here which of several equal names comes first, so that the result does not depend on the threads.
-        let is_first: Vec<bool> = waiting.iter().map(|(file, _)| names.insert(file)).collect();
+
+        let mut names = HashSet::with_capacity(pending.len());
+        // Decide here which of several equal names comes first, so that the result does not depend
+        // on the threads.
+        let is_first: Vec<bool> = pending.iter().map(|(file, _)| names.insert(file)).collect();
         let written: Vec<io::Result<bool>> =
-            parallel::map_owned(waiting.iter().zip(is_first), |((file, text), is_first)| {
-                Ok(is_first && create(&stage.join(file), text)?)
+            parallel::map_owned(pending.iter().zip(is_first), |((file, text), is_first)| {
+                Ok(is_first && create_new_file(&stage.join(file), text)?)
             });
-        for (written, (file, text)) in written.into_iter().zip(&waiting) {
+
+        for (written, (file, text)) in written.into_iter().zip(&pending) {
             if !written? {
-                let number = self.shared.entry(file.clone()).or_insert(1);
+                let number = self.duplicates.entry(file.clone()).or_insert(1);
                 loop {
                     *number += 1;
-                    if create(&stage.join(numbered(file, *number)), text)? {
+                    if create_new_file(&stage.join(numbered(file, *number)), text)? {
                         break;
                     }
                 }
@@ -260,10 +275,10 @@ impl Tree {
 impl Sink<(PathBuf, Result<String, String>)> for Tree {
     fn push(&mut self, (file, text): (PathBuf, Result<String, String>)) -> io::Result<()> {
         match text {
-            Ok(text) => self.waiting.push((file, text)),
+            Ok(text) => self.pending.push((file, text)),
             Err(reason) => self.written.unreadable.push(Unreadable { file, reason }),
         }
-        if self.waiting.len() == AT_ONCE { self.write() } else { Ok(()) }
+        if self.pending.len() == FILES_PER_BATCH { self.write() } else { Ok(()) }
     }
 }
 
@@ -274,7 +289,7 @@ fn numbered(file: &Path, number: usize) -> PathBuf {
 }
 
 /// Writes a new file. Returns false if the file exists.
-fn create(path: &Path, text: &str) -> io::Result<bool> {
+fn create_new_file(path: &Path, text: &str) -> io::Result<bool> {
     match open(path)
         .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| os::close(file)))
     {
@@ -290,7 +305,8 @@ fn with_context(context: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), flattened)
 }
 
-/// Creates a file, and its directory if necessary. Objects can contain secrets, so only the owner may read the file.
+/// Creates a file, and its directory if necessary. Objects can contain secrets, so only the owner
+/// may read the file.
 fn open(path: &Path) -> io::Result<fs::File> {
     use crate::base::os::OpenOptionsExt as _;
     let create = || fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
@@ -303,8 +319,8 @@ fn open(path: &Path) -> io::Result<fs::File> {
     }
 }
 
-/// Creates a private directory and its parents. Unlike `create_dir_all`, it never fails with `AlreadyExists`, which
-/// [`create`] would take for a second object of the same name.
+/// Creates a private directory and its parents. Unlike `create_dir_all`, it never fails with
+/// `AlreadyExists`, which [`create_new_file`] would take for a second object of the same name.
 fn create_directory(path: &Path) -> io::Result<()> {
     use crate::base::os::DirBuilderExt as _;
     let create = || match fs::DirBuilder::new().mode(0o700).create(path) {
@@ -344,12 +360,12 @@ mod tests {
     fn no_name_leads_out_of_the_tree() {
         let place = |namespace, name| {
             let key = ObjectKey { group: "a.b", resource: "cs", namespace, name };
-            file(&key, false).display().to_string()
+            object_path(&key, false).display().to_string()
         };
         assert_eq!(place("shop", "system:x.y"), "namespaces/shop/cs.a.b/system:x.y.yaml");
         assert_eq!(place("..", ".."), "namespaces/%2E./cs.a.b/%2E..yaml");
         assert_eq!(place("", "a\0/\\é"), "cluster/cs.a.b/a%00%2F%5C%C3%A9.yaml");
         let (one, other) = ("a".repeat(300), "a".repeat(301));
-        assert!(part(&one).len() < 230 && part(&one) != part(&other));
+        assert!(escape(&one).len() < 230 && escape(&one) != escape(&other));
     }
 }

@@ -12,10 +12,12 @@ use crate::{
     },
 };
 
-/// Maximum lengths of the lists. A lost key breaks every Secret, and a newer release may add a field to every Pod.
-const MOST_BROKEN: usize = 10_000;
-const MOST_WARNINGS: usize = 200;
-const MOST_ALIKE: usize = 3;
+/// Maximum length of [`Flaws::broken`]. A lost encryption key breaks every Secret.
+const MAX_BROKEN: usize = 10_000;
+/// Maximum length of [`Flaws::warnings`]. A newer release may add a field to every Pod.
+const MAX_WARNINGS: usize = 200;
+/// Maximum number of warnings with the same resource and reason.
+const MAX_SIMILAR_WARNINGS: usize = 3;
 
 /// The objects that an API server cannot read, or perhaps cannot read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -24,11 +26,12 @@ const MOST_ALIKE: usize = 3;
 pub struct Flaws {
     /// The first 10,000 objects that make lists of their resources fail.
     pub broken: Vec<Flawed>,
-    /// Number of the others.
+    /// Number of broken objects that are not listed.
     pub more_broken: u64,
-    /// Objects with something unknown, such as a field of a newer release: at most three of a resource for the same reason.
+    /// Objects with something unknown, such as a field of a newer release: at most three of a
+    /// resource for the same reason.
     pub warnings: Vec<Flawed>,
-    /// Number of the others.
+    /// Number of objects with a warning that are not listed.
     pub more_warnings: u64,
 }
 
@@ -52,18 +55,20 @@ pub struct Flawed {
     pub field: String,
     /// What is wrong there.
     pub reason: String,
-    /// The last revision at which the object had no flaw, if the history has one. Only `kube_check` looks for it.
+    /// The last revision at which the object had no flaw, if the history has one. Only `kube_check`
+    /// looks for it.
     pub sound_revision: Option<i64>,
     /// The stored version of a custom resource, if its definition lacks it.
     pub missing_version: Option<String>,
     /// Whether the value may be sound, and the encryption configuration wrong.
     pub needs_configuration: bool,
+    /// Whether an API server fails on the object. Otherwise, the flaw is only a warning.
     #[serde(skip)]
     pub(in crate::jobs) is_fatal: bool,
 }
 
 impl Flawed {
-    /// Checks an object of `resource`.
+    /// Decrypts an object of `resource`, and returns its flaw if it has one.
     ///
     /// # Errors
     /// If it is encrypted, and there is no configuration or only a KMS plugin has the key.
@@ -72,20 +77,22 @@ impl Flawed {
         resource: Option<&Resource>,
         configuration: Option<&Configuration>,
     ) -> Result<Option<Self>, kube::Error> {
-        Ok(match stored.plain(configuration) {
-            Ok(plain) => flaw::find(&stored.key, resource, &plain).map(|it| Self::new(stored, it)),
-            Err(kube::Error::Refused(why @ Refused::Changed { .. })) => {
-                Some(Self::new(stored, *Flaw::fatal(why)))
+        Ok(match stored.plaintext(configuration) {
+            Ok(plaintext) => {
+                flaw::find(&stored.key, resource, &plaintext).map(|it| Self::new(stored, it))
             }
-            Err(kube::Error::Refused(why)) if !matches!(why, Refused::Kms { .. }) => {
-                Some(Self::locked(stored, why))
+            Err(kube::Error::Refused(reason @ Refused::Changed { .. })) => {
+                Some(Self::new(stored, *Flaw::fatal(reason)))
             }
-            Err(closed) => return Err(closed),
+            Err(kube::Error::Refused(reason)) if !matches!(reason, Refused::Kms { .. }) => {
+                Some(Self::configuration_flaw(stored, reason))
+            }
+            Err(error) => return Err(error),
         })
     }
 
-    /// An object that the encryption configuration does not open.
-    pub(in crate::jobs) fn locked(stored: &Stored<'_>, reason: impl ToString) -> Self {
+    /// Describes an object that an API server with this encryption configuration cannot read.
+    pub(in crate::jobs) fn configuration_flaw(stored: &Stored<'_>, reason: impl ToString) -> Self {
         Self { needs_configuration: true, ..Self::new(stored, *Flaw::fatal(reason)) }
     }
 
@@ -107,16 +114,17 @@ impl Flawed {
 }
 
 impl Flaws {
-    pub(in crate::jobs) fn add(&mut self, one: Flawed) {
-        let is_alike = |it: &&Flawed| it.resource == one.resource && it.reason == one.reason;
-        if one.is_fatal && self.broken.len() < MOST_BROKEN {
-            self.broken.push(one);
-        } else if one.is_fatal {
+    /// Adds an object to the list that it belongs to, or only counts it if that list is full.
+    pub(in crate::jobs) fn add(&mut self, flawed: Flawed) {
+        let is_alike = |it: &&Flawed| it.resource == flawed.resource && it.reason == flawed.reason;
+        if flawed.is_fatal && self.broken.len() < MAX_BROKEN {
+            self.broken.push(flawed);
+        } else if flawed.is_fatal {
             self.more_broken += 1;
-        } else if self.warnings.len() < MOST_WARNINGS
-            && self.warnings.iter().filter(is_alike).count() < MOST_ALIKE
+        } else if self.warnings.len() < MAX_WARNINGS
+            && self.warnings.iter().filter(is_alike).count() < MAX_SIMILAR_WARNINGS
         {
-            self.warnings.push(one);
+            self.warnings.push(flawed);
         } else {
             self.more_warnings += 1;
         }

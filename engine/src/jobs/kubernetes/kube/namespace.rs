@@ -1,4 +1,5 @@
-//! Selects the objects that bring a namespace or a whole cluster back, and tells what else they need.
+//! Selects the objects that bring a namespace or a whole cluster back, and tells what else they
+//! need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     jobs::{
-        kubernetes::kube::{Caveats, Omission, Request, decode},
+        kubernetes::kube::{Caveats, Explicitness, Omission, decode},
         kubernetes::kube_read::{self, Stored},
         kubernetes::kube_store::Store,
     },
@@ -25,10 +26,11 @@ pub struct Restoring {
     pub remade_left_out: u64,
     /// Number of Events, which are left out.
     pub events_left_out: u64,
-    /// The names of the definitions that the custom resources need, such as `widgets.example.com`, unless they are included.
+    /// The names of the definitions that the custom resources need, such as `widgets.example.com`,
+    /// unless they are included.
     pub definitions: Vec<String>,
-    /// Whether the objects include custom resources and their definition. `kubectl apply` must then run twice, because it looks up
-    /// all kinds first.
+    /// Whether the objects include custom resources and their definition. `kubectl apply` must then
+    /// run twice, because it looks up all kinds first.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_definitions: bool,
     /// The claims that were bound to a volume that is not included.
@@ -44,7 +46,8 @@ pub struct Restoring {
     pub terminating_namespaces: Vec<String>,
 }
 
-/// A PersistentVolumeClaim that names its volume. It stays pending until that volume exists and is free.
+/// A PersistentVolumeClaim that names its volume. It stays pending until that volume exists and is
+/// free.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -53,18 +56,22 @@ pub struct Claim {
     pub name: String,
     /// The name of the PersistentVolume.
     pub volume: String,
-    /// The volume's reclaim policy, such as `Retain` or `Delete`; `None` if the input has no such volume, or it cannot be read.
+    /// The volume's reclaim policy, such as `Retain` or `Delete`; `None` if the input has no such
+    /// volume, or it cannot be read.
     pub reclaim_policy: Option<String>,
 }
 
 /// An etcd key, and the object that it names.
-pub(super) type Named<'k> = (&'k [u8], ObjectKey<'k>);
+pub(super) type KeyPair<'k> = (&'k [u8], ObjectKey<'k>);
 
 /// Returns the keys of a namespace and of the objects in it.
 ///
 /// # Errors
 /// If there are none, or several clusters have the namespace.
-pub(super) fn keys<'k>(store: &Store<'k>, namespace: &str) -> Result<Vec<Named<'k>>, Error> {
+pub(super) fn namespace_keys<'k>(
+    store: &Store<'k>,
+    namespace: &str,
+) -> Result<Vec<KeyPair<'k>>, Error> {
     let objects = store.layout.objects().filter(|(_, key)| key.belongs_to(namespace));
     let keys: Vec<_> = objects.collect();
     let message = match keys.iter().filter(|(_, key)| key.is_namespace()).count() {
@@ -85,23 +92,25 @@ pub(super) struct Scope<'s> {
     /// `None` for the whole cluster.
     pub(super) namespace: Option<&'s str>,
     /// The requests, of which some may name a type or an object beside `all`.
-    pub(super) asked: &'s [Asked],
+    pub(super) requests: &'s [Asked],
     /// Whether an object matches the selectors.
     pub(super) matches: &'s (dyn Fn(&Object) -> bool + Sync),
 }
 
 impl Scope<'_> {
-    fn keys<'k>(&self, store: &Store<'k>) -> Result<Vec<Named<'k>>, Error> {
+    /// Returns the keys in this scope, in the order in which their objects can be created. A
+    /// namespace comes with the cluster-scoped objects that were requested explicitly.
+    fn keys<'k>(&self, store: &Store<'k>) -> Result<Vec<KeyPair<'k>>, Error> {
         let clusters = &store.layout.coverage.clusters;
         let mut keys = match self.namespace {
             Some(namespace) => {
-                let is_added = |key: &ObjectKey<'_>| {
+                let is_requested_extra = |key: &ObjectKey<'_>| {
                     key.namespace.is_empty()
                         && !key.belongs_to(namespace)
-                        && self.request(key) != Request::All
+                        && self.explicitness(key) != Explicitness::All
                 };
-                let mut keys = keys(store, namespace)?;
-                keys.extend(store.layout.objects().filter(|(_, key)| is_added(key)));
+                let mut keys = namespace_keys(store, namespace)?;
+                keys.extend(store.layout.objects().filter(|(_, key)| is_requested_extra(key)));
                 keys
             }
             None if clusters.len() > 1 => {
@@ -119,35 +128,38 @@ impl Scope<'_> {
         Ok(keys)
     }
 
-    fn request(&self, key: &ObjectKey<'_>) -> Request {
-        Request::for_key(self.asked, key)
+    fn explicitness(&self, key: &ObjectKey<'_>) -> Explicitness {
+        Explicitness::for_key(self.requests, key)
     }
 }
 
-/// What becomes of an object.
+/// Whether an object that could be read is restored.
 enum Outcome {
+    /// It does not match the selectors.
     Unselected,
+    /// It is left out for this reason.
     Omitted(Omission, Caveats),
+    /// It is restored.
     Kept { caveats: Caveats, claim: Option<Claim>, terminating_since: Option<Time> },
 }
 
-/// Returns the keys of the objects in `scope`, in the order in which they can be created. Leaves out Events and what [`Omission`]
-/// describes. Objects that cannot be read stay.
+/// Returns the keys of the objects in `scope`, in the order in which they can be created. Leaves
+/// out Events and what [`Omission`] describes. Objects that cannot be read stay.
 ///
 /// # Errors
-/// As [`keys`], if the scope has several clusters, or if a page or record is damaged.
+/// As [`namespace_keys`], if the scope has several clusters, or if a page or record is damaged.
 pub(super) fn restorable<'k>(
     store: &Store<'k>,
     scope: &Scope<'_>,
     configuration: Option<&Configuration>,
     progress: &dyn Progress,
-) -> Result<(Vec<Named<'k>>, Restoring), Error> {
+) -> Result<(Vec<KeyPair<'k>>, Restoring), Error> {
     let is_omitted_event =
-        |(_, key): &Named<'_>| key.is_event() && scope.request(key) == Request::All;
+        |(_, key): &KeyPair<'_>| key.is_event() && scope.explicitness(key) == Explicitness::All;
     let (events, keys): (Vec<_>, Vec<_>) =
         scope.keys(store)?.into_iter().partition(is_omitted_event);
-    let outcomes = read(store, &keys, configuration, progress, |key, object| {
-        match Omission::of(&object, scope.request(key)) {
+    let outcomes = map_objects(store, &keys, configuration, progress, |key, object| {
+        match Omission::of(&object, scope.explicitness(key)) {
             _ if !(scope.matches)(&object) => Outcome::Unselected,
             Some(omission) => Outcome::Omitted(omission, Caveats::of_omitted(&object, omission)),
             None => Outcome::Kept {
@@ -157,11 +169,12 @@ pub(super) fn restorable<'k>(
             },
         }
     })?;
+
     let mut restoring = Restoring { events_left_out: events.len() as u64, ..Restoring::default() };
     let mut kept = Vec::new();
-    for (named @ (_, key), outcome) in keys.into_iter().zip(outcomes) {
+    for (key_pair @ (_, key), outcome) in keys.into_iter().zip(outcomes) {
         match outcome {
-            None => kept.push(named),
+            None => kept.push(key_pair),
             Some(Outcome::Unselected) => {}
             Some(Outcome::Omitted(omission, caveats)) => {
                 restoring.remade_left_out += u64::from(omission == Omission::Remade);
@@ -175,10 +188,12 @@ pub(super) fn restorable<'k>(
                 } else if terminating_since.is_some() {
                     restoring.terminating_namespaces.push(key.name.to_owned());
                 }
-                kept.push(named);
+                kept.push(key_pair);
             }
         }
     }
+
+    // Report the volumes and definitions that the kept objects need.
     let names_of = |resource: &str| -> BTreeSet<&str> {
         let keys = kept.iter().filter(|(_, key)| key.resource == resource);
         keys.map(|(_, key)| key.name).collect_set()
@@ -186,7 +201,7 @@ pub(super) fn restorable<'k>(
     let (volumes, definitions) =
         (names_of("persistentvolumes"), names_of("customresourcedefinitions"));
     restoring.claims.retain(|claim| !volumes.contains(claim.volume.as_str()));
-    add_policies(store, &mut restoring.claims, configuration, progress)?;
+    add_reclaim_policies(store, &mut restoring.claims, configuration, progress)?;
     let resources: BTreeSet<_> =
         kept.iter().map(|(_, key)| with_group(key.resource, key.group)).collect_set();
     let defined = store.layout.objects().filter(|(_, key)| key.is_definition());
@@ -213,7 +228,7 @@ impl Claim {
 ///
 /// # Errors
 /// If a page or record is damaged.
-pub(in crate::jobs) fn add_policies(
+pub(in crate::jobs) fn add_reclaim_policies(
     store: &Store<'_>,
     claims: &mut [Claim],
     configuration: Option<&Configuration>,
@@ -227,7 +242,7 @@ pub(in crate::jobs) fn add_policies(
         (key.group, key.resource) == ("", "persistentvolumes") && names.contains(key.name)
     });
     let volumes: Vec<_> = volumes.collect();
-    let policies = read(store, &volumes, configuration, progress, |_, volume| {
+    let policies = map_objects(store, &volumes, configuration, progress, |_, volume| {
         Some(volume.json().pointer("/spec/persistentVolumeReclaimPolicy")?.as_str()?.to_owned())
     })?;
     let policies: BTreeMap<_, _> =
@@ -238,24 +253,25 @@ pub(in crate::jobs) fn add_policies(
     Ok(())
 }
 
-/// Decodes the objects at `keys`, and returns what `take` makes of each; `None` for one that cannot be read.
-fn read<T: Send>(
+/// Decodes the objects at `keys`, and returns the result of `convert` for each; `None` for one that
+/// cannot be read.
+fn map_objects<T: Send>(
     store: &Store<'_>,
-    keys: &[Named<'_>],
+    keys: &[KeyPair<'_>],
     configuration: Option<&Configuration>,
     progress: &dyn Progress,
-    take: impl Fn(&ObjectKey<'_>, Object) -> T + Sync,
+    convert: impl Fn(&ObjectKey<'_>, Object) -> T + Sync,
 ) -> Result<Vec<Option<T>>, Error> {
     let stored = keys.iter().map(|(etcd_key, key)| kube_read::stored(store.view, etcd_key, *key));
     let stored: Vec<Option<Stored<'_>>> = stored.collect::<Result<_, _>>()?;
-    let taken = store.input.values().map(
+    let converted = store.input.values().map(
         &stored,
-        |one| one.map(|one| one.value).unwrap_or_default(),
+        |stored| stored.map(|stored| stored.value).unwrap_or_default(),
         progress,
-        |one, value| {
-            let stored = Stored { value, ..(*one)? };
-            Some(take(&stored.key, decode(&stored, configuration, None).ok()?))
+        |stored, value| {
+            let stored = Stored { value, ..(*stored)? };
+            Some(convert(&stored.key, decode(&stored, configuration, None).ok()?))
         },
     );
-    Ok(taken?)
+    Ok(converted?)
 }

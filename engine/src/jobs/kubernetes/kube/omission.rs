@@ -7,30 +7,33 @@ use crate::{
 
 /// How explicitly an object was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::jobs) enum Request {
-    /// With `all`, or without a type.
+pub(in crate::jobs) enum Explicitness {
+    /// It was requested with `all`, or without a type.
     All,
+    /// Its type was requested.
     Type,
+    /// It was requested by name.
     Name,
 }
 
-impl Request {
-    pub(in crate::jobs) fn of(asked: &Asked) -> Self {
-        match asked.name {
+impl Explicitness {
+    pub(in crate::jobs) fn of(request: &Asked) -> Self {
+        match request.name {
             Some(_) => Self::Name,
-            None if asked.is_implied => Self::All,
+            None if request.is_implied => Self::All,
             None => Self::Type,
         }
     }
 
-    /// The most explicit of the requests that include `key`.
-    pub(in crate::jobs) fn for_key(asked: &[Asked], key: &ObjectKey<'_>) -> Self {
-        let explicit = asked.iter().filter(|one| !one.is_implied && names(one, key));
+    /// Returns how explicit the most explicit of the requests that include `key` is.
+    pub(in crate::jobs) fn for_key(requests: &[Asked], key: &ObjectKey<'_>) -> Self {
+        let explicit = requests.iter().filter(|request| !request.is_implied && names(request, key));
         explicit.map(Self::of).max().unwrap_or(Self::All)
     }
 
-    /// Whether the content of the object at `key` is too confidential to print. kubectl's `all` has no Secrets, so people publish its
-    /// output. Output for `kubectl apply` must be complete.
+    /// Returns whether the content of the object at `key` is too confidential to print. kubectl's
+    /// `all` has no Secrets, so people publish its output. Output for `kubectl apply` must be
+    /// complete.
     pub(in crate::jobs) fn hides(
         self,
         key: &ObjectKey<'_>,
@@ -44,18 +47,19 @@ impl Request {
 /// Why an object is not prepared for `kubectl apply`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Omission {
-    /// It would come back without its status, and run again.
+    /// It is a finished Job or Pod, which would come back without its status and run again.
     Finished,
     /// The cluster recreates it.
     Remade,
 }
 
 impl Omission {
-    /// Returns `None` if `object` comes back. It must still have its status and all its metadata.
-    pub(in crate::jobs) fn of(object: &Object, request: Request) -> Option<Self> {
-        match request {
-            Request::All | Request::Type if object.is_finished() => Some(Self::Finished),
-            Request::All if object.is_remade() => Some(Self::Remade),
+    /// Returns why `object` is left out, or `None` if it is restored. It must still have its status
+    /// and all its metadata.
+    pub(in crate::jobs) fn of(object: &Object, explicitness: Explicitness) -> Option<Self> {
+        match explicitness {
+            Explicitness::All | Explicitness::Type if object.is_finished() => Some(Self::Finished),
+            Explicitness::All if object.is_remade() => Some(Self::Remade),
             _ => None,
         }
     }

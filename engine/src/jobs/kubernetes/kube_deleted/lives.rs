@@ -8,7 +8,7 @@ use std::{
 use serde::Serialize;
 
 /// Maximum number of lives and deletions. If there are more, the oldest ones are dropped.
-const MOST: usize = 1 << 20;
+const MAX_ENTRIES: usize = 1 << 20;
 
 /// Where the newest version of an object was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -40,7 +40,7 @@ pub(super) struct Life<'a> {
     /// The newest version that was found.
     pub(super) value: Option<Value<'a>>,
     /// Revision of `value`, if that is not the newest version.
-    pub(super) older: Option<i64>,
+    pub(super) older_revision: Option<i64>,
     /// Revision of the deletion.
     pub(super) deleted: Option<i64>,
     /// Raft index of the log entry that deleted the key.
@@ -58,7 +58,7 @@ impl Life<'_> {
 
 /// The lives and deletions of one key.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Found<'a> {
+pub(super) struct KeyLives<'a> {
     pub(super) lives: Vec<Life<'a>>,
     /// Revisions of the deletions.
     pub(super) deletions: Vec<i64>,
@@ -69,7 +69,8 @@ pub(super) struct Found<'a> {
 /// All lives that have ended, by key.
 #[derive(Debug, Default)]
 pub(super) struct Lives<'a> {
-    pub(super) keys: BTreeMap<Cow<'a, [u8]>, Found<'a>>,
+    pub(super) keys: BTreeMap<Cow<'a, [u8]>, KeyLives<'a>>,
+    /// Number of lives and deletions in `keys`.
     count: usize,
     /// Lives and deletions up to this revision were dropped.
     pub(super) dropped_to: Option<i64>,
@@ -83,10 +84,10 @@ impl<'a> Lives<'a> {
         (created, revision): (i64, i64),
         value: Value<'a>,
     ) {
-        if self.dropped_to.is_some_and(|to| revision <= to) {
+        if self.dropped_to.is_some_and(|cutoff| revision <= cutoff) {
             return;
         }
-        let Found { lives, by_creation, .. } = self.keys.entry(key).or_default();
+        let KeyLives { lives, by_creation, .. } = self.keys.entry(key).or_default();
         match by_creation.entry(created) {
             Entry::Occupied(position) => {
                 let life = &mut lives[*position.get()];
@@ -98,51 +99,58 @@ impl<'a> Lives<'a> {
                 position.insert(lives.len());
                 let (created, revision) = (Some(created), Some(revision));
                 lives.push(Life { created, revision, value: Some(value), ..Life::default() });
-                self.grow();
+                self.count_entry();
             }
         }
     }
 
     /// Adds a life that was found in the log.
-    pub(super) fn add_logged(&mut self, key: &'a [u8], life: Life<'a>) {
+    pub(super) fn add_from_wal(&mut self, key: &'a [u8], life: Life<'a>) {
         self.keys.entry(key.into()).or_default().lives.push(life);
-        self.grow();
+        self.count_entry();
     }
 
     /// Adds a deletion.
     pub(super) fn add_deletion(&mut self, key: Cow<'a, [u8]>, revision: i64) {
-        if self.dropped_to.is_none_or(|to| revision > to) {
+        if self.dropped_to.is_none_or(|cutoff| revision > cutoff) {
             self.keys.entry(key).or_default().deletions.push(revision);
-            self.grow();
+            self.count_entry();
         }
     }
 
-    fn grow(&mut self) {
+    /// Counts a new life or deletion, and keeps their number within [`MAX_ENTRIES`].
+    fn count_entry(&mut self) {
         self.count += 1;
-        if self.count > MOST {
+        if self.count > MAX_ENTRIES {
             self.drop_older_half();
         }
     }
 
+    /// Drops the lives and deletions up to their median revision.
     fn drop_older_half(&mut self) {
         let revision = |life: &Life<'_>| life.revision.unwrap_or_default();
-        let of_key = |found: &Found<'a>| {
-            let lives = found.lives.iter().map(revision);
-            lives.chain(found.deletions.iter().copied()).collect::<Vec<_>>()
+        let of_key = |key_lives: &KeyLives<'a>| {
+            let lives = key_lives.lives.iter().map(revision);
+            lives.chain(key_lives.deletions.iter().copied()).collect::<Vec<_>>()
         };
         let mut revisions: Vec<i64> = self.keys.values().flat_map(of_key).collect();
         let middle = revisions.len() / 2;
-        let (_, to, _) = revisions.select_nth_unstable(middle);
-        let to = *to;
-        self.keys.retain(|_, found| {
-            found.lives.retain(|life| revision(life) > to);
-            found.deletions.retain(|revision| *revision > to);
-            let lives = found.lives.iter().enumerate();
-            found.by_creation = lives.filter_map(|(at, life)| Some((life.created?, at))).collect();
-            !found.lives.is_empty() || !found.deletions.is_empty()
+        let (_, cutoff, _) = revisions.select_nth_unstable(middle);
+        let cutoff = *cutoff;
+
+        self.keys.retain(|_, key_lives| {
+            key_lives.lives.retain(|life| revision(life) > cutoff);
+            key_lives.deletions.retain(|revision| *revision > cutoff);
+            let lives = key_lives.lives.iter().enumerate();
+            key_lives.by_creation =
+                lives.filter_map(|(position, life)| Some((life.created?, position))).collect();
+            !key_lives.lives.is_empty() || !key_lives.deletions.is_empty()
         });
-        self.dropped_to = self.dropped_to.max(Some(to));
-        self.count =
-            self.keys.values().map(|found| found.lives.len() + found.deletions.len()).sum();
+        self.dropped_to = self.dropped_to.max(Some(cutoff));
+        self.count = self
+            .keys
+            .values()
+            .map(|key_lives| key_lives.lives.len() + key_lives.deletions.len())
+            .sum();
     }
 }

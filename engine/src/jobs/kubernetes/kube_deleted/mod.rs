@@ -1,9 +1,11 @@
 //! Finds deleted Kubernetes objects that the files still contain.
 //!
-//! `search` looks for them in the history of the database, in log entries whose revisions are compacted, and on pages
-//! that the database no longer uses. `lives` collects the findings by key, and `settle` assigns them to objects. `show`
-//! selects and decodes the objects, and `termination` finds what the deletion of a namespace has cost. `interrupted`
-//! tells finished Pods from those that their deletion ended. Without a usable db, `wal_only` asks the same of the WAL alone.
+//! `search` looks for them in the history of the database, in WAL entries whose revisions are
+//! compacted, and on pages that the database no longer uses. `lives` collects the results by key,
+//! and `settle` merges those that belong to the same object. `show` selects and decodes the
+//! objects, and `termination` finds the ones that were lost with a namespace. `interrupted`
+//! distinguishes Pods that had finished from those that were stopped by their deletion. Without a
+//! usable db, `wal_only` runs the same search on the WAL alone.
 //!
 //! Start reading at [`deleted`].
 
@@ -23,10 +25,10 @@ pub use lives::FoundIn;
 pub use termination::Termination;
 
 use super::{
-    kube::{Caveats, Claim, Head, Options as Objects, add_policies},
+    kube::{Caveats, Claim, Head, Options as Objects, add_reclaim_policies},
     kube_read::configuration,
     kube_store::{Store, ask_checked_store},
-    kube_wanted::Wanted,
+    kube_wanted::WantedObjects,
 };
 use crate::{
     base::{progress::Progress, time::Time},
@@ -46,20 +48,22 @@ use search::{Search, Sources};
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// How the input is read. With a revision, only objects that were deleted up to it are returned.
+    /// How the input is read. With a revision, only objects that were deleted up to it are
+    /// returned.
     pub objects: Objects,
-    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`, as for kubectl. `all` selects every resource. Without arguments, Events are
-    /// left out, because they expire all the time.
+    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`, as for kubectl. `all` selects every resource. Without
+    /// arguments, Events are left out, because they expire all the time.
     pub arguments: Vec<String>,
-    /// Include only objects in this namespace, and the namespace itself.
+    /// Limits the result to the objects in this namespace, and the namespace itself.
     pub namespace: Option<String>,
-    /// Whether to prepare the objects for `kubectl apply`. This removes fields that it would reject, and keeps only the
-    /// newest object with each name. Objects that exist again, and finished Jobs and Pods, are returned only if `arguments` name them. If
-    /// `arguments` name no type, objects that the cluster recreates by itself are left out, and a deleted namespace is as it
-    /// was when its deletion began.
+    /// Whether to prepare the objects for `kubectl apply`. This removes fields that it would
+    /// reject, and keeps only the newest object with each name. Objects that exist again, and
+    /// finished Jobs and Pods, are returned only if `arguments` name them. If `arguments` name no
+    /// type, objects that the cluster recreates by itself are left out, and a deleted namespace is
+    /// as it was when its deletion began.
     pub clean: bool,
-    /// Include only the deletions that may have been written at this time or later. A continuous archive is then read from the
-    /// nearest base.
+    /// Limits the result to the deletions that may have been written at this time or later. A
+    /// continuous archive is then read from the nearest base snapshot.
     pub since: Option<Time>,
     /// Whether the answer says which entries and revisions it covers. The WAL is always searched.
     pub past: bool,
@@ -97,7 +101,8 @@ pub struct Deleted {
     /// Whether the deletion is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
-    /// Whether the files do not prove that the deletion was applied. This only happens without a usable db.
+    /// Whether the files do not prove that the deletion was applied. This only happens without a
+    /// usable db.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
     /// Whether a new object has this name.
@@ -120,7 +125,8 @@ pub struct Summary {
     pub objects: u64,
     /// Number of these objects of which only the name is left.
     pub lost: u64,
-    /// Reasons why objects cannot be read although they were found, each with the number of objects.
+    /// Reasons why objects cannot be read although they were found, each with the number of
+    /// objects.
     pub unreadable: BTreeMap<String, u64>,
     /// Requested names that no deleted object has.
     pub missing: Vec<Missing>,
@@ -130,11 +136,12 @@ pub struct Summary {
     pub existing_left_out: u64,
     /// Number of objects that are left out because the cluster recreates them.
     pub remade_left_out: u64,
-    /// Number of Secrets and similar objects that are returned without their content, by resource. See [`Objects::show_secrets`].
+    /// Number of Secrets and similar objects that are returned without their content, by resource.
+    /// See [`Objects::show_secrets`].
     #[serde(skip)]
     pub secrets_left_out: BTreeMap<String, u64>,
-    /// Whether the objects include custom resources and their definition. `kubectl apply` must then run twice, because
-    /// it looks up all kinds first.
+    /// Whether the objects include custom resources and their definition. `kubectl apply` must then
+    /// run twice, because it looks up all kinds first.
     pub has_definitions: bool,
     /// Whether Events are left out.
     pub events_left_out: bool,
@@ -161,16 +168,17 @@ pub struct Missing {
     pub exists: bool,
 }
 
-/// Finds deleted objects. Calls `begin` to create a sink, and `render` to convert each object for it. A namespace comes
-/// before its objects, and a custom resource definition before its custom resources, so that `kubectl apply` can create
-/// them in this order.
+/// Finds deleted objects. Calls `begin` to create a sink, and `render` to convert each object for
+/// it. A namespace comes before its objects, and a custom resource definition before its custom
+/// resources, so that `kubectl apply` can create them in this order.
 ///
-/// If the db of a member is missing, empty or damaged, only its WAL is searched. A finding in the state of the answer says so, and
-/// [`Head::revision`] is 0.
+/// If the db of a member is missing, empty or damaged, only its WAL is searched. A finding in the
+/// state of the answer says so, and [`Head::revision`] is 0.
 ///
 /// # Errors
-/// If an argument is invalid, the input has no Kubernetes objects or cannot be read, a page or record is damaged, the
-/// revision is compacted or in the future, or the sink fails. With [`Options::clean`], also if the SHA-256 of a snapshot fails.
+/// If an argument is invalid, the input has no Kubernetes objects or cannot be read, a page or
+/// record is damaged, the revision is compacted or in the future, or the sink fails. With
+/// [`Options::clean`], also if the SHA-256 of a snapshot fails.
 pub fn deleted<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -182,21 +190,24 @@ pub fn deleted<T: Send, S: Sink<T>>(
     let options = &Options { objects, ..options.clone() };
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
-    let wanted = Wanted {
+    let wanted = WantedObjects {
         arguments: if options.names_type() { options.arguments.clone() } else { Vec::new() },
         namespace: options.namespace.clone(),
         by_default: |_| true,
     };
     let reports_coverage = options.past || options.objects.reading.salvage;
-    let reading =
-        wanted.reading(&options.objects, options.since).searching_wal_history_if(reports_coverage);
+    let reading = wanted
+        .reading_options(&options.objects, options.since)
+        .searching_wal_history_if(reports_coverage);
+
     let list = |store: &Store<'_>, sources: Sources<'_>, since: Option<(&Clock, i64)>| {
         let Store { input, space, view, layout } = *store;
-        let (mut prefixes, mut in_use) = (sources.layout.prefixes.clone(), sources.layout.in_use());
-        if in_use.is_empty() {
+        let (mut prefixes, mut prefixes_in_use) =
+            (sources.layout.prefixes.clone(), sources.layout.prefixes_in_use());
+        if prefixes_in_use.is_empty() {
             // All objects may have been deleted, so search below the default prefix.
             prefixes.add(PREFIX);
-            in_use.push(options.objects.prefix.as_deref().unwrap_or(PREFIX).to_owned());
+            prefixes_in_use.push(options.objects.prefix.as_deref().unwrap_or(PREFIX).to_owned());
         }
         let search = Search {
             input,
@@ -207,20 +218,23 @@ pub fn deleted<T: Send, S: Sink<T>>(
             has_db: sources.has_db,
             prefixes: &prefixes,
             configuration: configuration.as_ref(),
-            has_events: !options.arguments.is_empty(),
+            includes_events: !options.arguments.is_empty(),
             progress,
         };
         let objects = search.run()?;
         if objects.ended.is_empty() && sources.has_db {
             store.require_objects()?;
         }
+
         let revision = if sources.has_db { view.revision() } else { 0 };
-        let (mut sink, no_clock) = (begin(&Head { revision, prefixes: in_use }), Clock::default());
+        let (mut sink, no_clock) =
+            (begin(&Head { revision, prefixes: prefixes_in_use }), Clock::default());
         let since = since.unwrap_or((&no_clock, 0));
         let mut summary = show::show(&search, &objects, options, since, &render, &mut sink)?;
-        add_policies(store, &mut summary.claims, configuration.as_ref(), progress)?;
+        add_reclaim_policies(store, &mut summary.claims, configuration.as_ref(), progress)?;
         Ok(Long { head: summary, sink })
     };
+
     let answered =
         ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
             let wal = WalChanges::read_and_cache_extent(store.input, progress)?;
@@ -233,6 +247,8 @@ pub fn deleted<T: Send, S: Sink<T>>(
             let sources = Sources { wal: &wal, layout: store.layout, has_db: true };
             Ok((list(store, sources, Some((&clock, since.first)))?, since))
         });
+
+    // If the db may have caused a failure, try again with the WAL alone.
     match answered {
         Err(error) if may_blame_db(&error) && options.objects.revision == 0 => {
             let list = |store: &Store<'_>, sources: Sources<'_>| list(store, sources, None);

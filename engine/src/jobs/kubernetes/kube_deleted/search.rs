@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     lives::{FoundIn, Life, Lives, Value},
-    settle::{Identity, settle},
+    settle::{Identity, deleted_lives},
 };
 use crate::{
     base::parallel,
@@ -29,13 +29,13 @@ use crate::{
     kubernetes::kube::{Fields, ObjectKey, Prefixes, encryption::Configuration},
 };
 
-/// What is searched beside a store.
+/// What the search needs in addition to a store.
 #[derive(Clone, Copy)]
 pub(super) struct Sources<'i> {
     pub(super) wal: &'i WalChanges<'i>,
-    /// It has the prefixes of the objects.
+    /// The layout that gives the key prefixes of the objects.
     pub(super) layout: &'i Layout<'i>,
-    /// Without a usable db, the store is an empty one.
+    /// Whether the input has a usable db. If not, the store is empty.
     pub(super) has_db: bool,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Search<'i> {
     pub(super) prefixes: &'i Prefixes,
     pub(super) configuration: Option<&'i Configuration>,
     /// Whether to include Events.
-    pub(super) has_events: bool,
+    pub(super) includes_events: bool,
     pub(super) progress: &'i dyn Progress,
 }
 
@@ -74,7 +74,9 @@ pub(super) struct Objects<'i> {
 
 /// A record of a life that has ended.
 enum Record<'a> {
+    /// The key, its create and mod revisions, and the value.
     Version(&'a [u8], (i64, i64), &'a [u8]),
+    /// The key, and the revision of its tombstone.
     Deletion(&'a [u8], i64),
 }
 
@@ -86,16 +88,17 @@ impl<'i> Search<'i> {
     pub(super) fn run(&self) -> Result<Objects<'i>, Error> {
         let (mut lives, lacks_events) = (Lives::default(), AtomicBool::new(false));
         let wanted = |key: &[u8]| {
-            let Some(object) = self.object(key) else { return false };
-            let is_event = !self.has_events && object.is_event();
+            let Some(object_key) = self.object_key(key) else { return false };
+            let is_event = !self.includes_events && object_key.is_event();
             lacks_events.fetch_or(is_event, Ordering::Relaxed);
             !is_event
         };
-        self.history(&mut lives, &wanted)?;
-        self.log(&mut lives, &wanted);
-        self.free_pages(&mut lives, &wanted)?;
+        self.search_history(&mut lives, &wanted)?;
+        self.search_wal(&mut lives, &wanted);
+        self.search_free_pages(&mut lives, &wanted)?;
+
         let (dropped_to, keys) = (lives.dropped_to, lives.keys);
-        let settled = parallel::map_owned(keys, |(key, found)| {
+        let lives_by_key = parallel::map_owned(keys, |(key, key_lives)| {
             let existing = self.view.get(&key)?.map(|record| {
                 let revision = Some(record.kv.mod_revision);
                 self.identity(&key, record.kv.value, revision)
@@ -104,12 +107,13 @@ impl<'i> Search<'i> {
                 Some(value) => self.identity(&key, value.bytes, life.revision),
                 None => Identity { revision: life.revision, ..Identity::default() },
             };
-            let lives = settle(found, existing.as_ref(), identify);
+            let lives = deleted_lives(key_lives, existing.as_ref(), identify);
             Ok(lives.into_iter().map(|life| (key.clone(), life)).collect())
         });
-        let settled: Vec<Vec<Ended<'i>>> =
-            settled.into_iter().collect::<Result<_, mvcc::Error>>()?;
-        let ended = settled.into_iter().flatten().collect();
+        let lives_by_key: Vec<Vec<Ended<'i>>> =
+            lives_by_key.into_iter().collect::<Result<_, mvcc::Error>>()?;
+        let ended = lives_by_key.into_iter().flatten().collect();
+
         let lacks_events = lacks_events.into_inner();
         let put_again = self.wal.deleted_keys().iter().filter(|it| it.is_put_again && !self.has_db);
         Ok(Objects {
@@ -120,8 +124,9 @@ impl<'i> Search<'i> {
         })
     }
 
-    /// The revision up to which the history has no deletions.
-    pub(super) fn compacted(&self) -> i64 {
+    /// Returns the revision up to which the history lacks deletions. Without a db, it lacks all of
+    /// them.
+    pub(super) fn compact_revision(&self) -> i64 {
         if self.has_db { self.space.compact_revision() } else { i64::MAX }
     }
 
@@ -131,12 +136,12 @@ impl<'i> Search<'i> {
     }
 
     /// Returns the object that a key names.
-    pub(super) fn object<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
+    pub(super) fn object_key<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
         self.prefixes.parse(key)
     }
 
     /// Collects lives and deletions from the history of the database.
-    fn history(
+    fn search_history(
         &self,
         lives: &mut Lives<'i>,
         wanted: &(impl Fn(&[u8]) -> bool + Sync),
@@ -151,7 +156,7 @@ impl<'i> Search<'i> {
                 }
                 if key.tombstone {
                     found.push(Record::Deletion(kv.key, key.revision.main));
-                } else if !self.exists(kv.key, kv.create_revision)? {
+                } else if !self.still_exists(kv.key, kv.create_revision)? {
                     let revisions = (kv.create_revision, kv.mod_revision);
                     found.push(Record::Version(kv.key, revisions, kv.value));
                 }
@@ -173,38 +178,42 @@ impl<'i> Search<'i> {
     }
 
     /// Returns whether the key still has the object that was created at this revision.
-    fn exists(&self, key: &[u8], create_revision: i64) -> Result<bool, mvcc::Error> {
+    fn still_exists(&self, key: &[u8], create_revision: i64) -> Result<bool, mvcc::Error> {
         let record = self.view.get(key)?;
         Ok(record.is_some_and(|record| record.kv.create_revision == create_revision))
     }
 
     /// Collects lives from the WAL, if the input has one.
-    fn log(&self, lives: &mut Lives<'i>, wanted: &impl Fn(&[u8]) -> bool) {
+    fn search_wal(&self, lives: &mut Lives<'i>, wanted: &impl Fn(&[u8]) -> bool) {
         // The WAL may reach further than what is left of a damaged db.
         let is_newest = self.view.revision() == self.space.current_revision();
         let wants_all = !self.has_db || (self.input.has_holes() && is_newest);
         let report = self.input.wal_replay().filter(|_| !wants_all);
         let last_index = report.map_or(u64::MAX, |report| report.applied_to());
-        let latest = if wants_all { i64::MAX } else { self.view.revision() };
-        // Only a complete db shows whether a key with a lease is gone, or a deletion with an unknown outcome was applied.
-        let shows_absence = self.has_db && !self.input.has_holes();
+        let last_revision = if wants_all { i64::MAX } else { self.view.revision() };
+        // Only a complete db shows whether a key with a lease is gone, or a deletion with an
+        // unknown outcome was applied.
+        let db_proves_absence = self.has_db && !self.input.has_holes();
         for deleted in self.wal.deleted_keys() {
             let is_later = deleted.deleted_by.or(deleted.put_by) > Some(last_index)
-                || deleted.deleted_revision.or(deleted.revision) > Some(latest);
-            if is_later || (deleted.deleted_by.is_none() && !shows_absence) || !wanted(deleted.key)
+                || deleted.deleted_revision.or(deleted.revision) > Some(last_revision);
+            if is_later
+                || (deleted.deleted_by.is_none() && !db_proves_absence)
+                || !wanted(deleted.key)
             {
                 continue;
             }
+
             let life = Life {
                 revision: deleted.revision,
                 value: deleted.value.map(|bytes| Value { bytes, found_in: FoundIn::Wal }),
                 deleted: deleted.deleted_revision,
                 deleted_by: deleted.deleted_by,
-                is_unverified: !deleted.is_proven && !shows_absence,
+                is_unverified: !deleted.is_proven && !db_proves_absence,
                 ..Life::default()
             };
             if life.revision.is_some() || life.value.is_some() || !self.has_db {
-                lives.add_logged(deleted.key, life);
+                lives.add_from_wal(deleted.key, life);
             } else if let Some(revision) = life.deleted {
                 lives.add_deletion(deleted.key.into(), revision);
             }
@@ -212,43 +221,45 @@ impl<'i> Search<'i> {
     }
 
     /// Collects lives and deletions from pages that the database no longer uses.
-    fn free_pages(
+    fn search_free_pages(
         &self,
         lives: &mut Lives<'i>,
         wanted: &impl Fn(&[u8]) -> bool,
     ) -> Result<(), Error> {
         let carver = Carver::new(self.input.carvable_bytes(), Limits::default(), self.progress);
-        let (mut failed, latest) = (None, self.view.revision());
+        let (mut failure, last_revision) = (None, self.view.revision());
         let carved = carver.map_err(carve::named)?.run(self.progress, &mut |record| {
             let (revision, key) = (record.revision.revision.main, record.key.as_slice());
             let is_sound = record.complete && record.certainty != Certainty::Low;
-            // A record conflicts if the database has another one at the same revision. It then belongs to another
-            // history.
-            if !is_sound || record.conflicts || revision > latest || !wanted(key) {
+            // A record conflicts if the database has another one at the same revision. It then
+            // belongs to another history.
+            if !is_sound || record.conflicts || revision > last_revision || !wanted(key) {
                 return true;
             }
             if record.revision.tombstone {
                 lives.add_deletion(key.to_vec().into(), revision);
             } else if let Some((created, ..)) = record.fields {
-                match self.exists(key, created) {
+                match self.still_exists(key, created) {
                     Ok(true) => {}
                     Ok(false) => {
                         let value = Value { bytes: record.value, found_in: FoundIn::FreePages };
                         lives.add_version(key.to_vec().into(), (created, revision), value);
                     }
-                    Err(error) => failed = Some(error),
+                    Err(error) => failure = Some(error),
                 }
             }
-            failed.is_none()
+            failure.is_none()
         });
         carved.map_err(carve::named)?;
-        failed.map_or(Ok(()), |error| Err(error.into()))
+        failure.map_or(Ok(()), |error| Err(error.into()))
     }
 
+    /// Returns the uid, the revision and a hash of a value, by which copies of an object are
+    /// recognised.
     fn identity(&self, etcd_key: &[u8], value: &[u8], revision: Option<i64>) -> Identity {
         let mut hasher = DefaultHasher::new();
         value.hash(&mut hasher);
-        let uid = self.object(etcd_key).and_then(|key| {
+        let uid = self.object_key(etcd_key).and_then(|key| {
             let stored = Stored { key, etcd_key, value, revision: 0 };
             let fields = Fields::only(["metadata.uid"]);
             let object = decode(&stored, self.configuration, Some(&fields)).ok()?;

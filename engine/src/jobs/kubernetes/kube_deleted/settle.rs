@@ -1,15 +1,16 @@
-//! Determines which lives of a key are deleted objects, and merges findings about the same object from several places.
+//! Determines which lives of a key are deleted objects, and merges the lives of the same object
+//! that were found in several places.
 
 use std::{
     cmp::Ordering,
     collections::{HashMap, HashSet},
 };
 
-use super::lives::{Found, Life};
+use super::lives::{KeyLives, Life};
 use crate::base::collections::StableSort;
 
-/// Identifies an object, as far as it can be read. All versions of an object have the same uid, and all copies of a
-/// version have the same revision and content.
+/// Identifies an object, as far as it can be read. All versions of an object have the same uid, and
+/// all copies of a version have the same revision and content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Identity {
     /// `None` if the object cannot be decoded.
@@ -20,6 +21,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
+    /// Returns whether both have the same uid, the same revision or the same content.
     fn is_same(&self, other: &Self) -> bool {
         self.uid.is_some() && self.uid == other.uid
             || self.revision.is_some() && self.revision == other.revision
@@ -62,13 +64,14 @@ struct Object<'a> {
     exists: bool,
 }
 
-/// Returns the deleted objects of a key, the oldest first. `existing` identifies the object that the key has now.
-pub(super) fn settle<'a>(
-    found: Found<'a>,
+/// Returns the deleted objects of a key, the oldest first. `existing` identifies the object that
+/// the key has now.
+pub(super) fn deleted_lives<'a>(
+    found: KeyLives<'a>,
     existing: Option<&Identity>,
     identify: impl Fn(&Life<'a>) -> Identity,
 ) -> Vec<Life<'a>> {
-    let Found { lives, mut deletions, .. } = found;
+    let KeyLives { lives, mut deletions, .. } = found;
     // Decoding the uid takes time, and most names are used only once.
     let is_alone = lives.len() == 1 && existing.is_none();
     let mut objects: Vec<Object<'a>> = Vec::with_capacity(lives.len());
@@ -79,11 +82,11 @@ pub(super) fn settle<'a>(
         let has_uid = identity.uid.is_some();
         match positions.find(&identity) {
             Some(position) => {
-                let same = &mut objects[position];
-                same.life = join(same.life, life);
-                same.exists |= exists;
-                if !same.has_uid {
-                    same.has_uid = has_uid;
+                let known = &mut objects[position];
+                known.life = merge(known.life, life);
+                known.exists |= exists;
+                if !known.has_uid {
+                    known.has_uid = has_uid;
                     positions
                         .insert(Identity { uid: identity.uid, ..Identity::default() }, position);
                 }
@@ -94,82 +97,89 @@ pub(super) fn settle<'a>(
             }
         }
     }
-    objects.stable_sort_by_key(|one| {
-        (one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX), one.life.deleted_by)
+
+    objects.stable_sort_by_key(|object| {
+        (object.life.revision.or(object.life.deleted).unwrap_or(i64::MAX), object.life.deleted_by)
     });
     deletions.sort_unstable();
     deletions.dedup();
-    let mut objects = with_older_values(objects, &deletions);
-    add_deletions(&mut objects, deletions);
-    objects.into_iter().filter(|one| !one.exists).map(|one| one.life).collect()
+    let mut objects = merge_older_versions(objects, &deletions);
+    assign_deletions(&mut objects, deletions);
+    objects.into_iter().filter(|object| !object.exists).map(|object| object.life).collect()
 }
 
-/// Merges two findings about one object. The newer version takes precedence. If both findings have the same version,
-/// the place that comes first in `FoundIn` does.
-fn join<'a>(a: Life<'a>, b: Life<'a>) -> Life<'a> {
+/// Merges two lives of one object. The newer version takes precedence. If both lives have the same
+/// version, the place that comes first in `FoundIn` does.
+fn merge<'a>(a: Life<'a>, b: Life<'a>) -> Life<'a> {
     let order = match (a.revision, b.revision) {
         (Some(a), Some(b)) => a.cmp(&b),
         // The log has the last version before the deletion.
         _ => a.deleted_by.is_some().cmp(&b.deleted_by.is_some()),
     };
-    let place = |life: &Life<'_>| life.found_in().map_or(u8::MAX, |found_in| found_in as u8);
-    let (newer, other) = match order.then_with(|| place(&b).cmp(&place(&a))) {
+    let source_rank = |life: &Life<'_>| life.found_in().map_or(u8::MAX, |found_in| found_in as u8);
+    let (newer, other) = match order.then_with(|| source_rank(&b).cmp(&source_rank(&a))) {
         Ordering::Less => (b, a),
         _ => (a, b),
     };
-    let (value, older) = match newer.value {
-        Some(_) => (newer.value, newer.older),
+
+    let (value, older_revision) = match newer.value {
+        Some(_) => (newer.value, newer.older_revision),
         None => (other.value, other.revision.filter(|other| newer.revision != Some(*other))),
     };
     Life {
         created: newer.created.or(other.created),
         revision: newer.revision.or(other.revision),
         value,
-        older,
+        older_revision,
         deleted: newer.deleted.or(other.deleted),
         deleted_by: newer.deleted_by.or(other.deleted_by),
         ..newer
     }
 }
 
-/// Merges each object whose newest version was not found with the one before it, unless a deletion separates them.
-/// `deletions` must be sorted.
-fn with_older_values<'a>(objects: Vec<Object<'a>>, deletions: &[i64]) -> Vec<Object<'a>> {
-    let mut joined: Vec<Object<'a>> = Vec::with_capacity(objects.len());
+/// Merges each object whose newest version was not found with the one before it, unless a deletion
+/// separates them. `deletions` must be sorted.
+fn merge_older_versions<'a>(objects: Vec<Object<'a>>, deletions: &[i64]) -> Vec<Object<'a>> {
+    let mut merged: Vec<Object<'a>> = Vec::with_capacity(objects.len());
     for mut object in objects {
         let is_same = |before: &mut Object<'a>| {
             let (before, life) = (before.life, object.life);
             let (Some(from), Some(to)) = (before.revision, life.revision) else { return false };
-            let next_deletion = deletions.get(deletions.partition_point(|at| *at <= from));
-            let ended = before.deleted_by.is_some() || next_deletion.is_some_and(|at| *at < to);
-            life.value.is_none() && !ended
+            let next_deletion =
+                deletions.get(deletions.partition_point(|deletion| *deletion <= from));
+            let has_ended =
+                before.deleted_by.is_some() || next_deletion.is_some_and(|deletion| *deletion < to);
+            life.value.is_none() && !has_ended
         };
-        if let Some(before) = joined.pop_if(is_same) {
-            object.life = join(object.life, before.life);
+        if let Some(before) = merged.pop_if(is_same) {
+            object.life = merge(object.life, before.life);
             object.exists |= before.exists;
         }
-        joined.push(object);
+        merged.push(object);
     }
-    joined
+    merged
 }
 
-/// Assigns each deletion to the object that it ended. A deletion that ended no known object becomes an object whose
-/// content is lost.
-fn add_deletions(objects: &mut Vec<Object<'_>>, deletions: Vec<i64>) {
+/// Assigns each deletion to the object that it ended. A deletion that ended no known object becomes
+/// an object whose content is lost.
+fn assign_deletions(objects: &mut Vec<Object<'_>>, deletions: Vec<i64>) {
     let mut lost = Vec::new();
-    let assigned: HashSet<i64> = objects.iter().filter_map(|one| one.life.deleted).collect();
+    let assigned: HashSet<i64> = objects.iter().filter_map(|object| object.life.deleted).collect();
     for deletion in deletions.into_iter().filter(|deletion| !assigned.contains(deletion)) {
-        let before =
-            objects.partition_point(|one| one.life.revision.is_some_and(|at| at < deletion));
+        let before = objects.partition_point(|object| {
+            object.life.revision.is_some_and(|revision| revision < deletion)
+        });
         let ended = before.checked_sub(1).and_then(|last| objects.get_mut(last));
-        match ended.filter(|one| one.life.deleted.is_none()) {
-            Some(one) => one.life.deleted = Some(deletion),
+        match ended.filter(|object| object.life.deleted.is_none()) {
+            Some(object) => object.life.deleted = Some(deletion),
             None => lost.push(Life { deleted: Some(deletion), ..Life::default() }),
         }
     }
     let lost = lost.into_iter();
     objects.extend(lost.map(|life| Object { has_uid: false, life, exists: false }));
-    objects.stable_sort_by_key(|one| one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX));
+    objects.stable_sort_by_key(|object| {
+        object.life.revision.or(object.life.deleted).unwrap_or(i64::MAX)
+    });
 }
 
 #[cfg(test)]
@@ -211,9 +221,12 @@ mod tests {
     ) -> Vec<Life<'static>> {
         let existing =
             existing.map(|uid| Identity { uid: Some(uid.to_owned()), ..Identity::default() });
-        let found =
-            Found { lives: lives.to_vec(), deletions: deletions.to_vec(), ..Found::default() };
-        settle(found, existing.as_ref(), identify)
+        let found = KeyLives {
+            lives: lives.to_vec(),
+            deletions: deletions.to_vec(),
+            ..KeyLives::default()
+        };
+        deleted_lives(found, existing.as_ref(), identify)
     }
 
     #[test]
@@ -224,7 +237,11 @@ mod tests {
             let found = settled(&order.map(|at| places[at]), &[9], None);
             let [one] = found[..] else { panic!("{found:?}") };
             assert_eq!((one.revision, one.deleted, one.deleted_by), (Some(8), Some(9), Some(7)));
-            assert_eq!((one.found_in(), one.older), (Some(FoundIn::Wal), None), "{order:?}");
+            assert_eq!(
+                (one.found_in(), one.older_revision),
+                (Some(FoundIn::Wal), None),
+                "{order:?}"
+            );
         }
     }
 
@@ -252,7 +269,7 @@ mod tests {
         let lives = [life(3, 5, FoundIn::FreePages), newest];
         let found = settled(&lives, &[10], None);
         let [one] = found[..] else { panic!("{found:?}") };
-        assert_eq!((one.revision, one.older, one.deleted), (Some(9), Some(5), Some(10)));
+        assert_eq!((one.revision, one.older_revision, one.deleted), (Some(9), Some(5), Some(10)));
         assert_eq!(settled(&lives, &[7, 10], None).len(), 2);
     }
 }

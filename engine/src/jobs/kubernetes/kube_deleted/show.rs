@@ -15,7 +15,8 @@ use crate::{
     jobs::{
         Sink,
         kubernetes::kube::{
-            Caveats, Claim, Omission, Places, Request, decode, read, refused, resources,
+            Caveats, Claim, Explicitness, Omission, Places, decode, read_object, resources,
+            view_error,
         },
         kubernetes::kube_read::{BATCH, Stored},
         kubernetes::kube_wanted::names,
@@ -37,41 +38,49 @@ pub(super) struct Item<'k, 'i> {
 }
 
 /// Converts deleted objects to [`Deleted`].
-pub(super) struct Shower<'s, 'i> {
+pub(super) struct Presenter<'s, 'i> {
     pub(super) search: &'s Search<'i>,
     pub(super) objects: &'s Objects<'i>,
     pub(super) options: &'s Options,
     clock: &'s Clock,
-    /// The first revision that may be as late as [`Options::since`].
-    pub(super) first: i64,
+    /// The first revision that may have been written at [`Options::since`] or later.
+    pub(super) first_revision: i64,
     resources: Resources,
 }
 
 /// Passes the objects that `options` select to `sink`.
 ///
 /// # Errors
-/// If an argument is invalid, a page or record is damaged, the work was interrupted, or the sink fails.
+/// If an argument is invalid, a page or record is damaged, the work was interrupted, or the sink
+/// fails.
 pub(super) fn show<'i, T: Send, S: Sink<T>>(
     search: &Search<'i>,
     objects: &Objects<'i>,
     options: &Options,
-    (clock, first): (&Clock, i64),
+    (clock, first_revision): (&Clock, i64),
     render: &(impl Fn(Deleted) -> T + Sync),
     sink: &mut S,
 ) -> Result<Summary, Error> {
-    let item = |(etcd_key, life)| Some(Item { etcd_key, key: search.object(etcd_key)?, life });
+    let item = |(etcd_key, life)| Some(Item { etcd_key, key: search.object_key(etcd_key)?, life });
     let ended = objects.ended.iter().map(|(key, life)| (key.as_ref(), *life));
     let items: Vec<Item<'_, '_>> = ended.filter_map(item).collect();
-    let shower =
-        Shower { search, objects, options, clock, first, resources: known(search, &items)? };
-    let asked = Asked::parse(&options.arguments, &shower.resources).map_err(refused)?;
+    let presenter = Presenter {
+        search,
+        objects,
+        options,
+        clock,
+        first_revision,
+        resources: requestable_resources(search, &items)?,
+    };
+    let requests = Asked::parse(&options.arguments, &presenter.resources).map_err(view_error)?;
     let mut chosen: Vec<Item<'_, '_>> = items
         .into_iter()
-        .filter(|item| options.includes(item.key, &asked) && shower.is_recent(&item.life))
+        .filter(|item| options.includes(item.key, &requests) && presenter.is_recent(&item.life))
         .collect();
     chosen.stable_sort_by_key(|item| item.key.apply_order());
+
     let mut summary = Summary {
-        missing: missing(search, options, &asked, &chosen),
+        missing: missing(search, options, &requests, &chosen),
         events_left_out: objects.lacks_events,
         left_out_to: objects.dropped_to,
         ..Summary::default()
@@ -80,26 +89,27 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         keep_newest(&mut chosen);
     }
     if !options.names_type() {
-        summary.terminations = shower.terminations(&mut chosen)?;
+        summary.terminations = presenter.terminations(&mut chosen)?;
     }
     let mut interrupted = HashSet::new();
     if options.clean {
-        summary.existing_left_out = leave_out_existing(search, objects, &asked, &mut chosen)?;
-        interrupted = shower.interrupted(&chosen)?;
+        summary.existing_left_out = leave_out_existing(search, objects, &requests, &mut chosen)?;
+        interrupted = presenter.interrupted_uids(&chosen)?;
         summary.has_definitions = has_definitions(&chosen);
     }
+
     let volumes = chosen.iter().filter(|item| item.key.resource == "persistentvolumes");
     let volumes: HashSet<&str> = volumes.map(|item| item.key.name).collect();
     for batch in chosen.chunks(BATCH) {
         search.progress.go_on()?;
         let shown = parallel::try_map(batch, |item| -> Result<_, Error> {
-            let request = Request::for_key(&asked, &item.key);
-            let (deleted, caveats) = shower.show(item, request, &interrupted)?;
+            let explicitness = Explicitness::for_key(&requests, &item.key);
+            let (deleted, caveats) = presenter.describe(item, explicitness, &interrupted)?;
             let mut deleted = match deleted {
                 Ok(deleted) => deleted,
                 Err(omission) => return Ok((Err(omission), caveats)),
             };
-            let hides = request.hides(&item.key, &options.objects, options.clean);
+            let hides = explicitness.hides(&item.key, &options.objects, options.clean);
             let hidden = deleted.object.take_if(|_| hides).map(|_| deleted.resource.clone());
             let facts = (deleted.reason.clone(), deleted.found_in.is_none(), deleted.exists_again);
             let claim = deleted.object.as_ref().filter(|_| options.clean).and_then(Claim::of);
@@ -107,7 +117,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         });
         for (shown, caveats) in shown? {
             summary.caveats.add(caveats);
-            let ((reason, is_lost, exists_again), claim, hidden, piece) = match shown {
+            let ((reason, is_lost, exists_again), claim, hidden, rendered) = match shown {
                 Ok(shown) => shown,
                 Err(omission) => {
                     summary.remade_left_out += u64::from(omission == Omission::Remade);
@@ -124,14 +134,14 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
             if let Some(reason) = reason {
                 *summary.unreadable.entry(reason).or_default() += 1;
             }
-            sink.push(piece).map_err(sink_error)?;
+            sink.push(rendered).map_err(sink_error)?;
         }
     }
     Ok(summary)
 }
 
 /// Returns the resources that can be requested, including those whose definitions were deleted.
-fn known(search: &Search<'_>, items: &[Item<'_, '_>]) -> Result<Resources, Error> {
+fn requestable_resources(search: &Search<'_>, items: &[Item<'_, '_>]) -> Result<Resources, Error> {
     let mut places = Places::new();
     for (etcd_key, key) in search.layout.objects().filter(|(_, key)| key.is_definition()) {
         places.entry((key.group, key.resource)).or_default().push((etcd_key, key));
@@ -142,21 +152,21 @@ fn known(search: &Search<'_>, items: &[Item<'_, '_>]) -> Result<Resources, Error
         places.entry((key.group, key.resource)).or_default().push((etcd_key, *key));
     }
     resources(&places, |(etcd_key, key), fields| {
-        let found = read(search.view, etcd_key, *key, search.configuration, fields)?;
+        let found = read_object(search.view, etcd_key, *key, search.configuration, fields)?;
         let existing = found.and_then(|found| found.object.ok());
-        let ended = || object(search, ended.get(etcd_key)?, fields)?.ok();
+        let ended = || decode_item(search, ended.get(etcd_key)?, fields)?.ok();
         Ok(existing.or_else(ended))
     })
 }
 
 /// Decodes the version that was found; `None` if only the name is left.
-pub(super) fn object(
+pub(super) fn decode_item(
     search: &Search<'_>,
     Item { etcd_key, key, life }: &Item<'_, '_>,
     fields: Option<&Fields>,
 ) -> Option<Result<Object, crate::kubernetes::kube::Error>> {
     let value = life.value?.bytes;
-    let revision = life.older.or(life.revision).unwrap_or_default();
+    let revision = life.older_revision.or(life.revision).unwrap_or_default();
     let stored = Stored { key: *key, etcd_key, value, revision };
     Some(decode(&stored, search.configuration, fields))
 }
@@ -167,20 +177,24 @@ impl Options {
         self.arguments.iter().any(|argument| argument != "all")
     }
 
-    fn includes(&self, key: ObjectKey<'_>, asked: &[Asked]) -> bool {
-        let is_asked = |one: &Asked| names(one, &key);
-        let is_in = |namespace: &str| match key.namespace {
+    /// Returns whether the requests and the namespace select an object.
+    fn includes(&self, key: ObjectKey<'_>, requests: &[Asked]) -> bool {
+        let is_requested = |request: &Asked| names(request, &key);
+        let is_in_namespace = |namespace: &str| match key.namespace {
             // Without a type, the namespace itself is the only cluster-scoped object to return.
             "" => self.names_type() || key.belongs_to(namespace),
-            own => own == namespace,
+            object_namespace => object_namespace == namespace,
         };
         // Clients cannot create the objects that API servers use internally.
         let is_internal = key.is_internal() && (self.clean || self.arguments.is_empty());
-        !is_internal && self.namespace.as_deref().is_none_or(is_in) && asked.iter().any(is_asked)
+        !is_internal
+            && self.namespace.as_deref().is_none_or(is_in_namespace)
+            && requests.iter().any(is_requested)
     }
 }
 
-/// Keeps only the newest object with each name. Otherwise `kubectl apply` would change one into the other.
+/// Keeps only the newest object with each name. Otherwise `kubectl apply` would change one into the
+/// other.
 fn keep_newest(chosen: &mut Vec<Item<'_, '_>>) {
     chosen.dedup_by(|newer, older| {
         let is_same = newer.etcd_key == older.etcd_key;
@@ -191,16 +205,17 @@ fn keep_newest(chosen: &mut Vec<Item<'_, '_>>) {
     });
 }
 
-/// Removes objects that exist again, unless the arguments name them, and returns their number. `kubectl apply` would
-/// revert them to their old state.
+/// Removes objects that exist again, unless the arguments name them, and returns their number.
+/// `kubectl apply` would revert them to their old state.
 fn leave_out_existing(
     search: &Search<'_>,
     objects: &Objects<'_>,
-    asked: &[Asked],
+    requests: &[Asked],
     chosen: &mut Vec<Item<'_, '_>>,
 ) -> Result<u64, Error> {
-    let is_named =
-        |key: ObjectKey<'_>| asked.iter().any(|one| one.name.as_deref() == Some(key.name));
+    let is_named = |key: ObjectKey<'_>| {
+        requests.iter().any(|request| request.name.as_deref() == Some(key.name))
+    };
     let mut kept = Vec::with_capacity(chosen.len());
     for item in chosen.iter() {
         if is_named(item.key) || !search.exists_again(objects, item.etcd_key)? {
@@ -220,23 +235,26 @@ fn has_definitions(chosen: &[Item<'_, '_>]) -> bool {
     keys().any(|key| defined.contains(with_group(key.resource, key.group).as_str()))
 }
 
-/// Returns the requested names that are not among the chosen objects, and whether such objects exist.
+/// Returns the requested names that are not among the chosen objects, and whether such objects
+/// exist.
 fn missing(
     search: &Search<'_>,
     options: &Options,
-    asked: &[Asked],
+    requests: &[Asked],
     chosen: &[Item<'_, '_>],
 ) -> Vec<Missing> {
     let mut missing = Vec::new();
-    for one in asked {
-        let Some(name) = &one.name else { continue };
-        let is_one = |key: ObjectKey<'_>| options.includes(key, std::slice::from_ref(one));
-        if chosen.iter().any(|item| item.life.value.is_some() && is_one(item.key)) {
+    for request in requests {
+        let Some(name) = &request.name else { continue };
+        let is_requested =
+            |key: ObjectKey<'_>| options.includes(key, std::slice::from_ref(request));
+        if chosen.iter().any(|item| item.life.value.is_some() && is_requested(item.key)) {
             continue;
         }
-        let exists = search.layout.objects().any(|(_, key)| is_one(key));
-        missing.push(Missing { name: format!("{}/{name}", one.resource.full_name()), exists });
+        let exists = search.layout.objects().any(|(_, key)| is_requested(key));
+        missing.push(Missing { name: format!("{}/{name}", request.resource.full_name()), exists });
     }
+
     if let Some(namespace) = options.namespace.as_ref().filter(|_| chosen.is_empty())
         && missing.is_empty()
     {
@@ -246,21 +264,23 @@ fn missing(
     missing
 }
 
-impl Shower<'_, '_> {
-    /// Decodes an object. If it is left out, returns the reason instead. `interrupted` has the uids of the objects that their deletion ended.
-    fn show(
+impl Presenter<'_, '_> {
+    /// Decodes and describes a deleted object, or returns why it is left out. `interrupted` has the
+    /// uids of the Pods and Jobs that were stopped by their deletion.
+    fn describe(
         &self,
         item: &Item<'_, '_>,
-        request: Request,
+        explicitness: Explicitness,
         interrupted: &HashSet<String>,
     ) -> Result<(Result<Deleted, Omission>, Caveats), Error> {
         let Item { key, life, .. } = *item;
         // `clean` needs the managed fields to learn who made an object, and removes them itself.
         let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
-        let decoded = object(self.search, item, Some(&fields)).transpose();
+        let decoded = decode_item(self.search, item, Some(&fields)).transpose();
         let reason = decoded.as_ref().err().map(ToString::to_string);
         let mut object = decoded.ok().flatten();
         let uid = object.as_ref().map(|object| object.uid().to_owned());
+
         let mut caveats = Caveats::default();
         if let Some(object) = object.as_mut().filter(|_| self.options.clean) {
             if interrupted.contains(object.uid())
@@ -268,12 +288,13 @@ impl Shower<'_, '_> {
             {
                 fields.remove("status");
             }
-            if let Some(omission) = Omission::of(object, request) {
+            if let Some(omission) = Omission::of(object, explicitness) {
                 return Ok((Err(omission), Caveats::of_omitted(object, omission)));
             }
             caveats = Caveats::of(object);
             object.clean();
         }
+
         let resource = self.resources.of(key.group, key.resource);
         let entry =
             life.deleted.and_then(|revision| self.clock.entry_that_created_revision(revision));
@@ -287,10 +308,10 @@ impl Shower<'_, '_> {
             name: key.name.to_owned(),
             uid: uid.filter(|uid| !uid.is_empty()),
             found_in: life.found_in(),
-            revision: life.older.or(life.revision).filter(|_| life.value.is_some()),
-            outdated: life.older.is_some(),
+            revision: life.older_revision.or(life.revision).filter(|_| life.value.is_some()),
+            outdated: life.older_revision.is_some(),
             deleted_revision: life.deleted,
-            deleted: self.deleted(&life),
+            deleted: self.deletion_time(&life),
             raft_index: life.deleted_by.or(entry.map(|entry| entry.index)),
             uncommitted: life.deleted.is_some_and(|revision| committed.lacks(revision)),
             unverified: life.is_unverified,
@@ -304,27 +325,27 @@ impl Shower<'_, '_> {
     /// Returns whether an object may have been deleted at [`Options::since`] or later.
     fn is_recent(&self, life: &Life<'_>) -> bool {
         let Some(since) = self.options.since else { return true };
-        let compacted = self.search.compacted();
+        let compact_revision = self.search.compact_revision();
         match life.deleted {
-            Some(revision) if revision > compacted => revision >= self.first,
+            Some(revision) if revision > compact_revision => revision >= self.first_revision,
             _ => {
-                compacted >= self.first
-                    && self.deleted(life).not_after.is_none_or(|latest| latest.time >= since)
+                compact_revision >= self.first_revision
+                    && self.deletion_time(life).not_after.is_none_or(|latest| latest.time >= since)
             }
         }
     }
 
-    /// Returns when an object was deleted.
-    pub(super) fn deleted(&self, life: &Life<'_>) -> Bounds {
-        let compacted = self.search.compacted();
+    /// Returns the earliest and the latest time at which an object may have been deleted.
+    pub(super) fn deletion_time(&self, life: &Life<'_>) -> Bounds {
+        let compact_revision = self.search.compact_revision();
         match (life.deleted, life.deleted_by) {
-            (Some(revision), _) if revision > compacted => self.clock.written(revision),
+            (Some(revision), _) if revision > compact_revision => self.clock.written(revision),
             (_, Some(index)) => self.search.wal.write_time_bounds(index),
             (Some(revision), None) => self.clock.written(revision),
             // A later deletion would be in the history.
             (None, None) => Bounds {
                 not_before: life.revision.and_then(|last| self.clock.written(last).not_before),
-                not_after: self.clock.written(compacted).not_after,
+                not_after: self.clock.written(compact_revision).not_after,
             },
         }
     }

@@ -17,10 +17,11 @@ use crate::{
     kubernetes::kube::Held,
 };
 
+/// The part of the finding about an unusable db that says what it means for this job.
 const CONSEQUENCE: &str = "only the WAL was searched, so objects last written before the first WAL entry are missing or incomplete";
 
-/// Asks `question` about an empty store and the WAL at `path`, after a job has failed with `error`. Returns that error if the db
-/// is not its cause, or there is no WAL.
+/// Asks `question` about an empty store and the WAL at `path`, after a job has failed with `error`.
+/// Returns that error if the db is not its cause, or there is no WAL.
 pub(super) fn ask_wal<T>(
     path: &Path,
     (options, reading): (&Options, &member::Options),
@@ -41,12 +42,14 @@ pub(super) fn ask_wal<T>(
     if !is_open.get() {
         return Err(error);
     }
+
     let Answered { answer, committed, state } = answered?;
     let (answer, finding) = answer.ok_or(error)?;
     Ok(Answered { answer: (answer, Some(finding)), committed, state }.move_findings_to_state())
 }
 
-/// Asks `question` about `wal` alone. Its deleted keys show where the objects are.
+/// Asks `question` about `wal` alone. The prefixes of the objects are derived from the keys that it
+/// deletes.
 pub(super) fn with_sources<T>(
     wal: &WalChanges<'_>,
     options: &Options,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, slice};
 
-use super::{Layout, Question, Run, Store};
+use super::{Layout, Query, Run, Store};
 use crate::{
     base::collections::CollectTree,
     error::{Cause, Error, Hint},
@@ -13,38 +13,46 @@ use crate::{
     kubernetes::kube::{ObjectKey, view::Asked},
 };
 
-impl Question<'_> {
-    /// Returns the objects of each request. The view of `store` must be that of the nearest revision in the db.
+impl Query<'_> {
+    /// Returns the objects of each request as they were at the requested revision. The view of
+    /// `store` must be that of the nearest revision in the db.
     pub(super) fn past_objects<'a>(
         &self,
         store: &Store<'a>,
-        asked: &[Asked],
+        requests: &[Asked],
     ) -> Result<Vec<Vec<Stored<'a>>>, Error> {
         let Store { input, space, view, layout } = *store;
         let revision = self.options.objects.revision;
-        if asked.iter().any(|one| one.name.is_none()) {
+        if requests.iter().any(|request| request.name.is_none()) {
             let message = format!(
                 "revision {revision} is compacted, so objects can only be read by name: specify TYPE/NAME"
             );
             return Err(Error::new(Cause::Option(message.into())).hint(Hint::PastVersions));
         }
-        let is_for = |one: &Asked, key: &ObjectKey<'_>| names(one, key) && self.is_in(one, key);
+
+        let is_selected = |request: &Asked, key: &ObjectKey<'_>| {
+            names(request, key) && self.is_in_namespace(request, key)
+        };
         let is_wanted = |key: &'a [u8]| {
-            layout.prefixes.parse(key).is_some_and(|key| asked.iter().any(|one| is_for(one, &key)))
+            layout
+                .prefixes
+                .parse(key)
+                .is_some_and(|key| requests.iter().any(|request| is_selected(request, &key)))
         };
         let past = WalHistory::read(input, space, &is_wanted, self.progress)?;
-        let stored = view.keys(b"").iter().copied().filter(|key| is_wanted(key));
+        let stored = view.all_keys().iter().copied().filter(|key| is_wanted(key));
         let keys: BTreeSet<&[u8]> = past.keys().chain(stored).collect_set();
         let keys = Vec::from_iter(
             keys.into_iter().filter_map(|key| Some((key, layout.prefixes.parse(key)?))),
         );
-        let objects_of = |one: &Asked| {
-            let mut own = keys.iter().filter(|(_, key)| is_for(one, key)).peekable();
-            if own.peek().is_none() && !past.has_all_changes_up_to(revision) {
+
+        let objects_of = |request: &Asked| {
+            let mut own_keys = keys.iter().filter(|(_, key)| is_selected(request, key)).peekable();
+            if own_keys.peek().is_none() && !past.has_all_changes_up_to(revision) {
                 let name = format!(
                     "{}/{}",
-                    one.resource.full_name(),
-                    one.name.as_deref().unwrap_or_default()
+                    request.resource.full_name(),
+                    request.name.as_deref().unwrap_or_default()
                 );
                 let message = format!(
                     "cannot determine the state of {name:?} at revision {revision}: neither the db nor the WAL contains a version of the object"
@@ -52,7 +60,7 @@ impl Question<'_> {
                 return Err(Error::new(Cause::Option(message.into())));
             }
             let mut objects = Vec::new();
-            for &(etcd_key, key) in own {
+            for &(etcd_key, key) in own_keys {
                 let stored = if revision < view.revision() { view.get(etcd_key)? } else { None };
                 if let Some(record) = past.value_at(etcd_key, revision, stored)? {
                     objects.push(Stored {
@@ -65,7 +73,7 @@ impl Question<'_> {
             }
             Ok(objects)
         };
-        asked.iter().map(objects_of).collect()
+        requests.iter().map(objects_of).collect()
     }
 }
 

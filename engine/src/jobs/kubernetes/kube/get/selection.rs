@@ -2,12 +2,12 @@
 
 use rayon::prelude::*;
 
-use super::{Layout, Question, Run, Stored, ahead, refused};
+use super::{KeyPair, Layout, Query, Run, ahead, view_error};
 use crate::{
     error::Error,
     input::in_place::ValueReader,
     jobs::{
-        kubernetes::kube::{Caveats, Flawed, Flaws, Omission, Request, decode},
+        kubernetes::kube::{Caveats, Explicitness, Flawed, Flaws, Omission, decode},
         kubernetes::kube_read::{self, BATCH},
     },
     keyspace::mvcc::View,
@@ -18,39 +18,43 @@ use crate::{
     },
 };
 
-/// Maximum number of Pods that are checked in full for a table. Their rows need only a small part of their bytes.
-const MOST_CHECKED: usize = 10_000;
+/// Maximum number of Pods that are checked in full for a table. Their rows need only a small part
+/// of their bytes.
+const MAX_CHECKED_PODS: usize = 10_000;
+
+/// Numbers of objects in a batch, and in each parallel task of a batch. The rows of Pods are short
+/// and quickly made, so the threads take more of them at a time.
+const POD_BATCH_AND_TASK: (usize, usize) = (16 * BATCH, 256);
+const BATCH_AND_TASK: (usize, usize) = (BATCH, 8);
 
 /// Where the objects of one resource come from.
 #[derive(Clone, Copy)]
 pub(super) enum Objects<'o> {
-    Stored {
-        view: &'o View<'o>,
-        values: ValueReader<'o>,
-        runs: &'o [Run<'o>],
-    },
+    /// They are read from the db.
+    Stored { view: &'o View<'o>, values: ValueReader<'o>, runs: &'o [Run<'o>] },
     /// They were read from the WAL.
     Past(&'o [kube_read::Stored<'o>]),
 }
 
-/// The output for one resource.
+/// Selects and formats the objects of one resource.
 pub(super) struct Selection<'a> {
-    question: &'a Question<'a>,
-    asked: &'a Asked,
+    query: &'a Query<'a>,
+    request: &'a Asked,
     form: Form<'a>,
     order: Option<Order<'a>>,
     /// Fields that the selectors and the order look at.
-    compared: Fields,
-    /// These, and the fields that the format needs; `None` for all.
-    needed: Option<Fields>,
+    compared_fields: Fields,
+    /// The compared fields, and those that the format needs; `None` for all fields.
+    needed_fields: Option<Fields>,
     /// Whether the options can name any field. An object with a flaw is then decoded whole, so that
     /// it does not depend on these fields whether the object counts as damaged.
-    is_any_field: bool,
+    may_use_any_field: bool,
     /// Whether all objects are shown, in key order and unchanged.
     is_plain: bool,
-    /// The resource with which objects are compared; `None` if its definition may be that of another cluster.
-    defined: Option<&'a Resource>,
-    /// Whether an object is only checked if it cannot be shown.
+    /// The resource against which objects are checked for flaws; `None` if its definition may be
+    /// that of another cluster.
+    definition: Option<&'a Resource>,
+    /// Whether an object is only checked for flaws if it cannot be shown.
     pub(super) skims: bool,
     /// Whether the objects that must not be applied are left out already.
     is_filtered: bool,
@@ -59,143 +63,152 @@ pub(super) struct Selection<'a> {
 impl<'a> Selection<'a> {
     /// Prepares the output for one resource.
     pub(super) fn new(
-        question: &'a Question<'a>,
-        asked: &'a Asked,
+        query: &'a Query<'a>,
+        request: &'a Asked,
         form: Form<'a>,
         layout: &Layout<'_>,
         runs: &[Run<'_>],
         is_filtered: bool,
     ) -> Self {
-        let is_any_field = !question.options.field_selector.is_empty()
-            || question.options.sort_by.is_some()
+        let may_use_any_field = !query.options.field_selector.is_empty()
+            || query.options.sort_by.is_some()
             || form.has_paths();
-        let order = question.options.sort_by.as_deref().or(form.order()).map(Order::new);
+        let order = query.options.sort_by.as_deref().or(form.order()).map(Order::new);
         let with_compared = |mut fields: Fields| {
-            question.labels.add_needs(&mut fields);
-            question.fields.add_needs(&mut fields);
+            query.labels.add_needs(&mut fields);
+            query.fields.add_needs(&mut fields);
             order.iter().for_each(|order| order.add_needs(&mut fields));
             fields
         };
-        let (compared, needed) =
+        let (compared_fields, needed_fields) =
             (with_compared(Fields::default()), form.fields().map(with_compared));
-        let is_plain = !is_any_field
+
+        let is_plain = !may_use_any_field
             && order.is_none()
-            && !asked.is_second_view
-            && asked.version.is_none()
-            && question.options.selector.is_empty()
-            && !question.options.clean;
-        let defined = (layout.coverage.clusters.len() < 2).then_some(&*asked.resource);
+            && !request.is_second_view
+            && request.version.is_none()
+            && query.options.selector.is_empty()
+            && !query.options.clean;
+        let definition = (layout.coverage.clusters.len() < 2).then_some(&*request.resource);
         let objects = runs.iter().copied().flat_map(Run::objects);
-        let mut objects = objects.filter(|(_, key)| question.is_in(asked, key));
-        let skims = is_plain && form.wants_scout() && objects.nth(MOST_CHECKED).is_some();
+        let mut objects = objects.filter(|(_, key)| query.is_in_namespace(request, key));
+        let skims = is_plain && form.wants_scout() && objects.nth(MAX_CHECKED_PODS).is_some();
         Self {
-            question,
-            asked,
+            query,
+            request,
             form,
             order,
-            compared,
-            needed,
-            is_any_field,
+            compared_fields,
+            needed_fields,
+            may_use_any_field,
             is_plain,
-            defined,
+            definition,
             skims,
             is_filtered,
         }
     }
 
-    /// Prints the objects that match the selectors.
-    pub(super) fn show(
+    /// Prints the objects that match the selectors, and adds their flaws to `flaws`. Objects that
+    /// must be sorted are collected first.
+    pub(super) fn print(
         &self,
         objects: Objects<'_>,
         flaws: &mut Flaws,
-        print: &mut dyn FnMut(Shown) -> Result<(), Error>,
+        print: &mut dyn FnMut(ObjectOutput) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut kept = Vec::new();
-        let mut take = |Checked { chosen, flawed }| {
-            flawed.into_iter().for_each(|one| flaws.add(*one));
+        let mut to_sort = Vec::new();
+        let mut consume = |Checked { chosen, flawed }| {
+            flawed.into_iter().for_each(|flawed| flaws.add(*flawed));
             match chosen {
-                Some(Chosen::Shown(shown)) => print(shown)?,
-                Some(Chosen::Unsorted(unsorted)) => kept.push(*unsorted),
+                Some(Chosen::Ready(shown)) => print(shown)?,
+                Some(Chosen::Unsorted(unsorted)) => to_sort.push(*unsorted),
                 None => {}
             }
             Ok(())
         };
         match objects {
             Objects::Stored { view, values, runs } if values.are_compressed() => {
-                self.each_compressed(view, values, runs, &mut take)?
+                self.each_compressed(view, values, runs, &mut consume)?
             }
-            Objects::Stored { view, runs, .. } => self.each(view, runs, &mut take)?,
-            Objects::Past(objects) => objects.iter().try_for_each(|one| take(self.check(one)?))?,
+            Objects::Stored { view, runs, .. } => self.each_stored(view, runs, &mut consume)?,
+            Objects::Past(objects) => {
+                objects.iter().try_for_each(|object| consume(self.check(object)?))?
+            }
         }
+
         if let Some(order) = &self.order {
-            for piece in order.sort(kept).map_err(refused)? {
-                self.question.progress.go_on()?;
-                print(Shown::Piece(piece.map_err(refused)?))?;
+            for piece in order.sort(to_sort).map_err(view_error)? {
+                self.query.progress.go_on()?;
+                print(ObjectOutput::Piece(piece.map_err(view_error)?))?;
             }
         }
         Ok(())
     }
 
-    /// Like [`Selection::each`], but in batches that are as large as possible, because each can cost a pass over the file.
+    /// Like [`Selection::each_stored`], but in batches that are as large as possible, because each
+    /// can cost a pass over the file.
     fn each_compressed(
         &self,
         view: &View<'_>,
         values: ValueReader<'_>,
         runs: &[Run<'_>],
-        take: &mut impl FnMut(Checked) -> Result<(), Error>,
+        consume: &mut impl FnMut(Checked) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let objects = runs
             .iter()
             .copied()
             .flat_map(Run::objects)
-            .filter(|(_, key)| self.question.is_in(self.asked, key));
+            .filter(|(_, key)| self.query.is_in_namespace(self.request, key));
         let objects = objects
             .filter_map(|(etcd_key, key)| kube_read::stored(view, etcd_key, key).transpose());
         for batch in
-            values.batches(objects, |one| self.form.piece_bytes(values.len_bytes(one.value)))
+            values.batches(objects, |object| self.form.piece_bytes(values.len_bytes(object.value)))
         {
-            let choose = |one: &kube_read::Stored<'_>, value: &[u8]| {
-                self.check(&kube_read::Stored { value, ..*one })
+            let choose = |object: &kube_read::Stored<'_>, value: &[u8]| {
+                self.check(&kube_read::Stored { value, ..*object })
             };
-            let chosen = values.map(&batch?, |one| one.value, self.question.progress, choose)?;
-            chosen.into_iter().try_for_each(|one| take(one?))?;
+            let chosen = values.map(&batch?, |object| object.value, self.query.progress, choose)?;
+            chosen.into_iter().try_for_each(|checked| consume(checked?))?;
         }
         Ok(())
     }
 
-    /// Passes the objects of `runs` that match the selectors to `take`, in order.
-    fn each(
+    /// Passes the objects of `runs` that match the selectors to `consume`, in order.
+    fn each_stored(
         &self,
         view: &View<'_>,
         runs: &[Run<'_>],
-        take: &mut impl FnMut(Checked) -> Result<(), Error>,
+        consume: &mut impl FnMut(Checked) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        // The rows of pods are short and quickly made, so the threads take more of them at a time.
-        let (batch, share) = if self.scouts() { (16 * BATCH, 256) } else { (BATCH, 8) };
-        let batches =
-            runs.iter().flat_map(|run| run.keys.chunks(batch).map(move |keys| (run.prefix, keys)));
+        let (batch_size, task_size) =
+            if self.scouts() { POD_BATCH_AND_TASK } else { BATCH_AND_TASK };
+        let batches = runs
+            .iter()
+            .flat_map(|run| run.keys.chunks(batch_size).map(move |keys| (run.prefix, keys)));
         for (prefix, keys) in batches {
-            self.question.progress.go_on()?;
+            self.query.progress.go_on()?;
             let records = view.encoded(keys);
             let choose = |(keys, records)| self.choose_all(view, Run { prefix, keys }, records);
-            // Hostile files have a resource for each key, and waking another thread takes longer than one object.
-            let chosen: Vec<_> = if keys.len() <= share {
+            // Hostile files have a resource for each key, and waking another thread takes longer
+            // than one object.
+            let chosen: Vec<_> = if keys.len() <= task_size {
                 vec![choose((keys, records))]
             } else {
-                keys.par_chunks(share)
-                    .zip(records.par_chunks(share))
+                keys.par_chunks(task_size)
+                    .zip(records.par_chunks(task_size))
                     .with_max_len(4)
                     .map(choose)
                     .collect()
             };
-            for share in chosen {
-                share?.into_iter().try_for_each(&mut *take)?;
+            for task_result in chosen {
+                task_result?.into_iter().try_for_each(&mut *consume)?;
             }
         }
         Ok(())
     }
 
-    /// Returns whether only some parts of each record are read.
+    /// Returns whether rows are made from only some parts of each record, as in a plain table of
+    /// Pods.
     fn scouts(&self) -> bool {
         self.is_plain && self.form.wants_scout()
     }
@@ -207,16 +220,17 @@ impl<'a> Selection<'a> {
         run: Run<'_>,
         records: &[&[u8]],
     ) -> Result<Vec<Checked>, Error> {
-        let mut all = Vec::new();
-        let mut last: Option<Stored<'_>> = None;
-        let scouts = self.scouts() && self.question.options.namespace.is_none();
-        for (&etcd_key, record) in run.keys.iter().zip(ahead::decoded(records, scouts)) {
-            let key = last.and_then(|(own, last)| last.neighbour(own, etcd_key));
+        let mut results = Vec::new();
+        let mut last: Option<KeyPair<'_>> = None;
+        let scouts = self.scouts() && self.query.options.namespace.is_none();
+        for (&etcd_key, record) in run.keys.iter().zip(ahead::decode_records(records, scouts)) {
+            let key =
+                last.and_then(|(last_etcd_key, last)| last.neighbour(last_etcd_key, etcd_key));
             let Some(key) = key.or_else(|| ObjectKey::parse(run.prefix, etcd_key)) else {
                 continue;
             };
             last = Some((etcd_key, key));
-            if !self.question.is_in(self.asked, &key) {
+            if !self.query.is_in_namespace(self.request, &key) {
                 continue;
             }
             let stored = match record {
@@ -226,82 +240,100 @@ impl<'a> Selection<'a> {
                     value: kv.value,
                     revision: kv.mod_revision,
                 }),
-                // The file has changed. The lookup fails with the place of the record.
+                // The file has changed. Looking the key up again gives an error that locates the
+                // record.
                 None => kube_read::stored(view, etcd_key, key)?,
             };
             let Some(stored) = stored else { continue };
+
             let checked = self.check(&stored)?;
-            if let Some(Checked { chosen: Some(Chosen::Shown(Shown::Piece(rows))), .. }) =
-                all.last_mut()
-                && let Checked { chosen: Some(Chosen::Shown(Shown::Piece(row))), flawed: None } =
-                    &checked
+            // Consecutive rows are joined into one piece.
+            if let Some(Checked { chosen: Some(Chosen::Ready(ObjectOutput::Piece(rows))), .. }) =
+                results.last_mut()
+                && let Checked {
+                    chosen: Some(Chosen::Ready(ObjectOutput::Piece(row))),
+                    flawed: None,
+                } = &checked
                 && rows.append(row)
             {
                 continue;
             }
-            all.push(checked);
+            results.push(checked);
         }
-        Ok(all)
+        Ok(results)
     }
 
+    /// Selects and formats an object, and looks for a flaw in it. In a table, the row of an object
+    /// with a fatal flaw says that it is damaged.
     fn check(&self, stored: &kube_read::Stored<'_>) -> Result<Checked, Error> {
         let ObjectKey { namespace, name, .. } = stored.key;
         let find_flaw = || {
             // An API server fails before it looks at labels.
-            if self.hides(&stored.key) || !self.question.fields.may_match(namespace, name) {
+            if self.hides(&stored.key) || !self.query.fields.may_match(namespace, name) {
                 return None;
             }
             // `choose` reports an object that stays encrypted.
-            let flawed = Flawed::find(stored, self.defined, self.question.configuration.as_ref());
+            let flawed = Flawed::find(stored, self.definition, self.query.configuration.as_ref());
             flawed.ok().flatten().map(Box::new)
         };
+
         let mut flawed = if self.skims { None } else { find_flaw() };
         let mut chosen = self.choose(stored, flawed.as_deref())?;
-        let is_shown =
-            !matches!(chosen, None | Some(Chosen::Shown(Shown::Not { .. } | Shown::Omitted(_))));
+        let is_shown = !matches!(
+            chosen,
+            None | Some(Chosen::Ready(ObjectOutput::Unreadable { .. } | ObjectOutput::Omitted(_)))
+        );
         if self.skims && !is_shown {
             flawed = find_flaw();
         }
         if is_shown
-            && flawed.as_ref().is_some_and(|one| one.is_fatal && one.missing_version.is_none())
+            && flawed.as_ref().is_some_and(|flaw| flaw.is_fatal && flaw.missing_version.is_none())
             && let Some(row) = self.form.unreadable(namespace, name, "<damaged>")
         {
-            chosen = Some(Chosen::Shown(Shown::Piece(row)));
+            chosen = Some(Chosen::Ready(ObjectOutput::Piece(row)));
         }
         Ok(Checked { chosen, flawed })
     }
 
+    /// Returns whether an object is a Secret or similar that was not requested explicitly.
     fn hides(&self, key: &ObjectKey<'_>) -> bool {
-        let options = self.question.options;
-        Request::of(self.asked).hides(key, &options.objects, options.clean)
+        let options = self.query.options;
+        Explicitness::of(self.request).hides(key, &options.objects, options.clean)
     }
 
+    /// Decodes as much of an object as necessary, and returns what to print for it; `None` if it
+    /// does not match the selectors.
     fn choose(
         &self,
         stored: &kube_read::Stored<'_>,
         flawed: Option<&Flawed>,
     ) -> Result<Option<Chosen>, Error> {
-        let Question { fields, options, configuration, .. } = self.question;
+        let Query { fields, options, configuration, .. } = self.query;
         let ObjectKey { namespace, name, .. } = stored.key;
         if self.hides(&stored.key) {
             let object = decode(stored, configuration.as_ref(), None);
             let may_match =
-                object.map_or(fields.may_match(namespace, name), |it| self.question.matches(&it));
-            return Ok(may_match.then_some(Chosen::Shown(Shown::Hidden)));
+                object.map_or(fields.may_match(namespace, name), |it| self.query.matches(&it));
+            return Ok(may_match.then_some(Chosen::Ready(ObjectOutput::Hidden)));
         }
         if self.is_plain
             && let Some(piece) = self.form.stored_piece(stored.value, stored.revision)
         {
-            return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
+            return Ok(Some(Chosen::Ready(ObjectOutput::Piece(piece))));
         }
 
-        // The second view has other names for some fields.
-        let needs_whole =
-            options.clean || (self.is_any_field && (flawed.is_some() || self.asked.is_second_view));
+        // In the group `events.k8s.io`, some fields of an Event have other names.
+        let needs_whole = options.clean
+            || (self.may_use_any_field && (flawed.is_some() || self.request.is_second_view));
         let formatted = if needs_whole { None } else { self.piece_to_sort(stored) };
-        let decoded = if formatted.is_some() { Some(&self.compared) } else { self.needed.as_ref() };
+        let fields_to_decode = if formatted.is_some() {
+            Some(&self.compared_fields)
+        } else {
+            self.needed_fields.as_ref()
+        };
         let mut object =
-            match decode(stored, configuration.as_ref(), decoded.filter(|_| !needs_whole)) {
+            match decode(stored, configuration.as_ref(), fields_to_decode.filter(|_| !needs_whole))
+            {
                 Ok(object) => object,
                 Err(_) if !fields.may_match(namespace, name) => return Ok(None),
                 Err(error) => {
@@ -310,47 +342,57 @@ impl<'a> Selection<'a> {
                         kube::Error::Encrypted { .. } | kube::Error::Refused(_) => true,
                         _ => false,
                     };
-                    let word = if is_encrypted { "<encrypted>" } else { "<damaged>" };
-                    let piece = self.form.unreadable(namespace, name, word);
-                    let why = error.to_string();
-                    return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted, piece })));
+                    let placeholder = if is_encrypted { "<encrypted>" } else { "<damaged>" };
+                    let piece = self.form.unreadable(namespace, name, placeholder);
+                    let reason = error.to_string();
+                    return Ok(Some(Chosen::Ready(ObjectOutput::Unreadable {
+                        reason,
+                        is_encrypted,
+                        piece,
+                    })));
                 }
             };
+
         let version = object.api_version().rsplit('/').next();
-        let is_other = self.asked.version.as_deref().is_some_and(|asked| Some(asked) != version);
-        let other_version = is_other.then(|| object.api_version().to_owned());
-        if self.asked.is_second_view {
+        let is_other_version =
+            self.request.version.as_deref().is_some_and(|wanted| Some(wanted) != version);
+        let other_version = is_other_version.then(|| object.api_version().to_owned());
+        if self.request.is_second_view {
             events::convert(object.json_mut());
         }
-        if !self.question.matches(&object) {
+        if !self.query.matches(&object) {
             return Ok(None);
         }
         if let Some(version) = other_version {
-            let why = format!(
+            let reason = format!(
                 "stored as {version}; conversion to another version requires an API server"
             );
-            return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted: false, piece: None })));
+            return Ok(Some(Chosen::Ready(ObjectOutput::Unreadable {
+                reason,
+                is_encrypted: false,
+                piece: None,
+            })));
         }
         if options.clean {
             if !self.is_filtered
-                && let Some(omission) = Omission::of(&object, Request::of(self.asked))
+                && let Some(omission) = Omission::of(&object, Explicitness::of(self.request))
             {
                 let caveats = Box::new(Caveats::of_omitted(&object, omission));
-                return Ok(Some(Chosen::Shown(Shown::Omitted(caveats))));
+                return Ok(Some(Chosen::Ready(ObjectOutput::Omitted(caveats))));
             }
             object.clean();
         }
 
         let mut json = object.into_json();
-        // The printer keeps all objects for a template.
+        // For a template, the printer keeps all objects in memory, so drop the unneeded fields.
         if needs_whole && self.form.has_paths() {
-            self.needed.iter().for_each(|needed| needed.cut(&mut json));
+            self.needed_fields.iter().for_each(|fields| fields.cut(&mut json));
         }
         let key = self.order.as_ref().map(|order| order.key(&json));
         let piece = formatted.map_or_else(|| self.form.piece(json), Ok);
         Ok(Some(match key {
             Some(key) => Chosen::Unsorted(Box::new((key, piece))),
-            None => Chosen::Shown(Shown::Piece(piece.map_err(refused)?)),
+            None => Chosen::Ready(ObjectOutput::Piece(piece.map_err(view_error)?)),
         }))
     }
 
@@ -371,21 +413,20 @@ struct Checked {
 
 /// An object that matches the selectors.
 enum Chosen {
-    Shown(Shown),
+    /// An object that can be printed at once.
+    Ready(ObjectOutput),
     /// An object that must be sorted before it is printed. Errors are reported in the sorted order.
     Unsorted(Box<(SortKey, Result<Piece, view::Error>)>),
 }
 
-pub(super) enum Shown {
+/// What the output gets for an object that matches the selectors.
+pub(super) enum ObjectOutput {
+    /// The formatted object.
     Piece(Piece),
     /// A Secret that was not requested explicitly.
     Hidden,
     /// An object that must not be applied.
     Omitted(Box<Caveats>),
     /// The reason why the object cannot be read, and what to print instead, if anything.
-    Not {
-        why: String,
-        is_encrypted: bool,
-        piece: Option<Piece>,
-    },
+    Unreadable { reason: String, is_encrypted: bool, piece: Option<Piece> },
 }
