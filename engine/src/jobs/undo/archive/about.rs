@@ -13,10 +13,11 @@ use crate::{
     keyspace::snapshot::Digest,
 };
 
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_NOTE_BYTES: u64 = 64 << 10;
 
+/// The content of the note, which is stored as unencrypted JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct About {
+pub(super) struct BaseNote {
     /// The versions of the member and of its storage.
     pub version: String,
     /// A hash of the public keys.
@@ -25,14 +26,14 @@ pub(super) struct About {
     pub members: Vec<String>,
 }
 
-impl About {
+impl BaseNote {
     /// Describes a base that would begin now, without its members.
-    pub fn present(archiver: &Archiver<'_>) -> Self {
+    pub fn current(archiver: &Archiver<'_>) -> Self {
         let recipients = archiver.options.recipients.as_ref().map(Recipients::fingerprint);
         Self { version: archiver.shared().version.clone(), recipients, members: Vec::new() }
     }
 
-    /// Returns `None` if the note is missing or damaged.
+    /// Reads the note of `base`. Returns `None` if the note is missing or damaged.
     pub fn read(
         archiver: &Archiver<'_>,
         run: &WalArchiverRun,
@@ -40,7 +41,7 @@ impl About {
     ) -> Result<Option<Self>, Error> {
         let path = base.note_path(run);
         let file = archiver.dest.unpacking.bytes(&path, archiver);
-        match file.and_then(|file| Ok(file.read(0..MOST_BYTES)?)) {
+        match file.and_then(|file| Ok(file.read(0..MAX_NOTE_BYTES)?)) {
             Err(error) if error.is_gone() => Ok(None),
             bytes => Ok(serde_json::from_slice(&bytes.map_err(archive_error_at(&path))?).ok()),
         }
@@ -56,13 +57,18 @@ impl About {
         archiver.dest.put(&base.note_path(run), &mut json.as_slice())
     }
 
-    pub fn is_like(&self, other: &Self) -> bool {
+    /// Returns whether both notes have the same version and the same recipients.
+    pub fn has_same_settings(&self, other: &Self) -> bool {
         (&self.version, &self.recipients) == (&other.version, &other.recipients)
     }
 }
 
-pub(super) fn members_of(db: Db<'_>) -> Result<Vec<String>, Error> {
+/// Returns a hash of the id and of the name of each member in `db`.
+pub(super) fn member_hashes(db: Db<'_>) -> Result<Vec<String>, Error> {
     let members = members::members(&Store::new(db))?.records;
-    let words = members.into_iter().flat_map(|member| [member.id.to_string(), member.name]);
-    Ok(words.filter(|it| !it.is_empty()).map(|it| Digest::of(it.as_bytes()).to_string()).collect())
+    let identifiers = members.into_iter().flat_map(|member| [member.id.to_string(), member.name]);
+    Ok(identifiers
+        .filter(|it| !it.is_empty())
+        .map(|it| Digest::of(it.as_bytes()).to_string())
+        .collect())
 }

@@ -7,11 +7,12 @@ use crate::{
     input::continuous::{MIN_CLOCK_JUMP, millis},
 };
 
+/// A source of time, which tests can replace.
 pub(super) trait Clock: Sync {
     fn now(&self) -> Now;
 }
 
-/// Both clocks at one instant.
+/// A reading of the wall clock and of the running time at one instant.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
     /// The time of day in whole milliseconds, as a lower bound. Anybody may set it.
@@ -21,30 +22,32 @@ pub(super) struct Now {
 }
 
 impl Now {
-    /// The time of day as an upper bound.
+    /// Returns the time of day as an upper bound.
     pub fn latest(self) -> Time {
         self.wall.plus(Duration::from_millis(1))
     }
 
+    /// Returns the time that has passed since the running time `running`.
     pub fn since(self, running: Duration) -> Duration {
         self.running.saturating_sub(running)
     }
 
-    /// The time of day if nobody has set it since `earlier`.
-    pub fn by(self, earlier: Self) -> Time {
+    /// Returns what the time of day would be if nobody had set the clock since `earlier`.
+    pub fn expected_wall(self, earlier: Self) -> Time {
         Time::from_millis(millis(earlier.wall.plus(self.since(earlier.running))))
     }
 
+    /// Returns whether the wall clock has jumped in either direction since `earlier`.
     pub fn has_stepped(self, earlier: Self) -> bool {
-        let expected = self.by(earlier);
+        let expected = self.expected_wall(earlier);
         expected.since(self.wall).max(self.wall.since(expected)) > MIN_CLOCK_JUMP
     }
 }
 
 /// The machine's clocks, and when the archiver started.
-pub(super) struct Machine(pub Instant);
+pub(super) struct SystemClock(pub Instant);
 
-impl Clock for Machine {
+impl Clock for SystemClock {
     fn now(&self) -> Now {
         loop {
             let (running, wall) = (self.0.elapsed(), SystemTime::now());

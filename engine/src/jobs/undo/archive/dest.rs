@@ -1,4 +1,5 @@
-//! The directory or prefix of an archive, for its only writer. A file appears whole, and never changes.
+//! The directory or prefix of an archive, for its only writer. A file appears whole, and never
+//! changes.
 
 use std::{
     fs,
@@ -6,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{claim, clock::Clock, lock::Lock, plan::lock::Seen, refused};
+use super::{claim, clock::Clock, lock::Lock, plan::lock::LockState, refusal};
 use crate::{
     base::os::DirBuilderExt as _,
     base::staging::{IoError, Stage, final_name, parent, sync_directory},
@@ -19,6 +20,7 @@ use crate::{
     jobs::{reading::input::archive_error_at, writing::apart},
 };
 
+/// The destination of an archiver.
 pub(super) struct Dest<'d> {
     pub path: PathBuf,
     pub unpacking: &'d Unpacking,
@@ -27,43 +29,48 @@ pub(super) struct Dest<'d> {
 }
 
 impl<'d> Dest<'d> {
+    /// Checks that `given` can hold an archive, and creates it if it is a missing directory.
+    /// `sources` are the paths that are read, which must be apart from it.
     pub fn open(
         given: &Path,
         sources: &[&Path],
         unpacking: &'d Unpacking,
         clock: &'d dyn Clock,
     ) -> Result<Self, Error> {
-        // Both spellings of a directory must meet at one lock.
+        // A path and its `file://` URL must use the same lock.
         let path =
             given.to_str().and_then(|url| url.strip_prefix("file://")).map_or(given, Path::new);
         if path == Path::new("-") || path.is_file() || WalArchiverRun::format_of(path).is_some() {
-            return Err(refused(given, "a continuous archive needs its own directory or prefix"));
+            return Err(refusal(given, "a continuous archive needs its own directory or prefix"));
         }
         let stores = unpacking.stores_for(path).map_err(archive_error_at(path))?;
         if stores.is_none() {
             apart(sources, path)?;
-            create(path)?;
+            create_dirs(path)?;
         }
-        require_own(path, unpacking)?;
+        require_archive_or_empty(path, unpacking)?;
         Ok(Self { path: path.to_owned(), unpacking, lock: Lock::new(path, stores, clock), stores })
     }
 
+    /// Returns whether the destination is in an object store, and not a directory.
     pub fn is_store(&self) -> bool {
         self.stores.is_some()
     }
 
-    pub fn take(&self) -> Result<Seen, Error> {
+    /// Looks at the lock once, and takes it if it is free.
+    pub fn take_lock(&self) -> Result<LockState, Error> {
         self.lock.take().map_err(|error| match error.kind() {
-            io::ErrorKind::Unsupported => refused(&self.path, "this store cannot lock out a second writer: use a store with conditional writes, or a directory that supports file locks"),
+            io::ErrorKind::Unsupported => refusal(&self.path, "this store cannot lock out a second writer: use a store with conditional writes, or a directory that supports file locks"),
             _ => archive_error_at(&self.path)(error),
         })
     }
 
-    pub fn keep(&self) -> Result<(), Error> {
-        self.lock.keep().map_err(archive_error_at(&self.path))
+    pub fn keep_lock_alive(&self) -> Result<(), Error> {
+        self.lock.keep_alive().map_err(archive_error_at(&self.path))
     }
 
-    pub fn confirm(&self) -> Result<(), Error> {
+    /// Proves that this archiver still holds the lock.
+    pub fn confirm_lock(&self) -> Result<(), Error> {
         self.lock.confirm().map_err(archive_error_at(&self.path))
     }
 
@@ -75,6 +82,7 @@ impl<'d> Dest<'d> {
         run.contents(self.unpacking).map_err(archive_error_at(&run.path))
     }
 
+    /// Lists all runs with their contents.
     pub fn catalog(&self) -> Result<Vec<(WalArchiverRun, ArchiveRunListing)>, Error> {
         self.runs()?.into_iter().map(|run| self.contents(&run).map(|it| (run, it))).collect()
     }
@@ -83,13 +91,15 @@ impl<'d> Dest<'d> {
         list_archived_log_files(folder, self.unpacking).map_err(archive_error_at(folder))
     }
 
-    /// Stores a file. A name stands for its content, so one that an earlier attempt has stored is as good.
+    /// Stores a file while the lock is held. A name determines its content, so an object that an
+    /// earlier attempt has stored counts as a success.
     pub fn put(&self, path: &Path, content: &mut dyn Read) -> Result<(), Error> {
         self.lock.check().map_err(archive_error_at(&self.path))?;
         self.put_unlocked(path, content)
     }
 
-    /// Only for a file that no reader of the archive opens.
+    /// Stores a file without checking the lock. Other modules may only use this for a file that no
+    /// reader of the archive opens.
     pub fn put_unlocked(&self, path: &Path, content: &mut dyn Read) -> Result<(), Error> {
         if let Some(stores) = self.stores {
             let sent = stores.create(path).and_then(|mut upload| {
@@ -99,13 +109,15 @@ impl<'d> Dest<'d> {
                 .or_else(|error| stores.find(path).ok().flatten().map(drop).ok_or(error))
                 .map_err(archive_error_at(path));
         }
-        create(parent(path))?;
+
+        create_dirs(parent(path))?;
         let stage = Stage::file(path)?;
         io::copy(content, &mut stage.handle()).map_err(IoError::at("write", stage.path()))?;
         Ok(stage.commit()?)
     }
 
-    /// Only for `Archiver::remove`, which proves the lock and logs the files.
+    /// Removes files. Only `Archiver::remove` may call this, because it confirms the lock and
+    /// reports the files.
     pub fn remove(&self, files: &[PathBuf]) -> Result<(), Error> {
         match self.stores {
             Some(stores) => stores.delete_many(files).map_err(archive_error_at(&self.path)),
@@ -121,8 +133,9 @@ impl<'d> Dest<'d> {
         }
     }
 
-    /// The directories of `run`, each with what a killed writer has left unfinished.
-    pub fn unfinished(&self, run: &WalArchiverRun) -> Vec<(PathBuf, Vec<PathBuf>)> {
+    /// Returns the directories of `run`, each with the temporary files that a killed writer has
+    /// left in it.
+    pub fn unfinished_files(&self, run: &WalArchiverRun) -> Vec<(PathBuf, Vec<PathBuf>)> {
         if self.is_store() {
             return Vec::new();
         }
@@ -137,8 +150,9 @@ impl<'d> Dest<'d> {
     }
 }
 
-/// Refuses to turn a folder of other files into an archive: commands would no longer see the backups in it.
-fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
+/// Refuses to turn a folder of other files into an archive: commands would no longer see the
+/// backups in it.
+fn require_archive_or_empty(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     let folder =
         unpacking.list_folder(path, Listed::FilesAndFolders).map_err(archive_error_at(path))?;
     let names = folder
@@ -146,14 +160,14 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
         .iter()
         .map(|file| &file.path)
         .chain(&folder.folders)
-        .filter_map(|one| one.file_name());
+        .filter_map(|entry| entry.file_name());
     let other = names
         .map(|name| name.to_string_lossy())
         .find(|name| ![claim::NAME, ".", "lost+found"].iter().any(|own| name.starts_with(own)));
     match other
-        .filter(|_| folder.folders.iter().all(|one| WalArchiverRun::format_of(one).is_none()))
+        .filter(|_| folder.folders.iter().all(|entry| WalArchiverRun::format_of(entry).is_none()))
     {
-        Some(name) => Err(refused(
+        Some(name) => Err(refusal(
             path,
             format!(
                 "the destination contains {name:?} and is not a continuous archive: choose an empty directory or prefix"
@@ -164,9 +178,9 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
 }
 
 /// Creates a private directory and those above it, so that they survive a crash.
-fn create(dir: &Path) -> Result<(), IoError> {
+fn create_dirs(dir: &Path) -> Result<(), IoError> {
     let missing = Vec::from_iter(
-        dir.ancestors().take_while(|one| !one.as_os_str().is_empty() && !one.is_dir()),
+        dir.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.is_dir()),
     );
     missing.into_iter().rev().try_for_each(|dir| {
         match fs::DirBuilder::new().mode(0o700).create(dir) {
@@ -176,7 +190,7 @@ fn create(dir: &Path) -> Result<(), IoError> {
             }
             created => created.map_err(IoError::at("create", dir))?,
         }
-        // The next attempt must sync it again.
+        // If the sync fails, remove the directory, so that the next attempt syncs it again.
         sync_directory(parent(dir)).inspect_err(|_| drop(fs::remove_dir(dir)))
     })
 }

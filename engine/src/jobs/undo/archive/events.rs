@@ -1,4 +1,4 @@
-//! What the archiver tells its caller.
+//! The events that the archiver reports to its caller.
 
 use std::path::PathBuf;
 
@@ -7,21 +7,22 @@ use crate::{
     error::Error,
 };
 
-/// What the archiver has to say while it runs.
+/// A report from a running archiver.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<'e> {
-    /// A step of the usual work.
+    /// A message about a step of the usual work.
     Note(&'e str),
-    /// Moments are lost or doubtful.
+    /// A warning that some points in time are lost or doubtful.
     Alert(&'e str),
     /// The named work has failed, and will be tried again.
     Trouble(&'e str, &'e Error),
-    /// The same as data. One follows every alert, and the notes about bases, removals and the lock.
+    /// The preceding message as data. One follows every alert, and the notes about bases, removals
+    /// and the lock.
     Incident(&'e Incident),
 }
 
-/// What has happened, for a program to act on.
+/// Describes what has happened, in a form that a program can act on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Incident {
@@ -45,13 +46,15 @@ pub enum Incident {
         /// The number of the history that has ended.
         history: u64,
     },
-    /// The end of a history stays beyond its time, until [`Options::released_histories`](super::Options::released_histories) has it.
+    /// The end of a history is kept beyond the retention period, until
+    /// [`Options::released_histories`](super::Options::released_histories) has it.
     #[non_exhaustive]
     HistoryKept {
         /// Its number.
         history: u64,
     },
-    /// Nothing ties the member's cluster to the archive, or another cluster has gone on writing beside it. The job fails unless
+    /// Nothing ties the member's cluster to the archive, or another cluster has gone on writing
+    /// beside it. The job fails unless
     /// [`Options::accepted_cluster`](super::Options::accepted_cluster) names it.
     #[non_exhaustive]
     OtherCluster {
@@ -77,7 +80,7 @@ pub enum Incident {
     Base {
         /// Its revision.
         revision: i64,
-        /// Whether the member sent it. Otherwise, the archive gave it.
+        /// Whether the member sent it. Otherwise, it was replayed from the archive.
         from_member: bool,
     },
     /// The archiver has stopped before its run had a base.
@@ -105,7 +108,9 @@ pub enum Removal {
 }
 
 impl Incident {
-    pub(super) fn is_usual(&self) -> bool {
+    /// Returns whether this is part of the usual work, so that its message is a note and not an
+    /// alert.
+    pub(super) fn is_routine(&self) -> bool {
         matches!(self, Self::Writing | Self::StandingBy | Self::Base { .. } | Self::Removing { .. })
     }
 }

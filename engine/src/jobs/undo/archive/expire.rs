@@ -1,11 +1,12 @@
-//! Carries out `plan::expiry`. Files only go after the base that replaces them was read.
+//! Carries out `plan::expiry`. Files are only removed after the base that replaces them was
+//! verified.
 
 use std::{collections::HashMap, path::PathBuf, time::Duration};
 
 use super::{
     Incident, Removal, kin,
     plan::expiry::{self, Catalog, Cut},
-    refused,
+    refusal,
     shared::Archiver,
 };
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     jobs::reading::input::archive_error_at,
 };
 
+/// Removes the files that are older than the retention period.
 #[derive(Default)]
 pub(super) struct Expirer {
     /// For the last run of each earlier history, whether its end stays.
@@ -22,7 +24,7 @@ pub(super) struct Expirer {
 }
 
 impl Expirer {
-    /// Returns whether it has removed anything.
+    /// Removes what no moment within `keep` needs, and returns whether there was anything.
     pub fn expire(
         &mut self,
         archiver: &Archiver<'_>,
@@ -30,28 +32,42 @@ impl Expirer {
         keep: Duration,
     ) -> Result<bool, Error> {
         let shared = archiver.shared();
-        let (Some((own, _)), Some(noted)) = (&shared.turn.stored, shared.turn.noted) else {
+        let (Some((own_run, _)), Some(noted_clock)) =
+            (&shared.turn.stored, shared.turn.noted_clock)
+        else {
             return Ok(false);
         };
-        // The notes and the time must belong together, and the clock may have stepped since the listing.
+        // The notes and the time must belong together, and the clock may have stepped since the
+        // listing.
         let mut catalog = catalog.to_vec();
         catalog.truncate(
-            catalog.iter().position(|(run, _)| run.path == own.path).map_or(0, |at| at + 1),
+            catalog
+                .iter()
+                .position(|(run, _)| run.path == own_run.path)
+                .map_or(0, |position| position + 1),
         );
         let Some((_, contents)) = catalog.last_mut() else { return Ok(false) };
         contents.steps.clone_from(&shared.turn.steps);
         drop(shared);
-        let Some(horizon) = expiry::horizon(&catalog, archiver.now().by(noted), keep) else {
+
+        let Some(horizon) =
+            expiry::horizon(&catalog, archiver.now().expected_wall(noted_clock), keep)
+        else {
             return Ok(false);
         };
         let mut pinned = Vec::new();
-        for end in expiry::ends(&catalog, &horizon) {
+        for end in expiry::history_ends(&catalog, &horizon) {
             pinned.extend(self.is_pinned(archiver, &catalog, &end)?.then_some(end));
         }
         let groups = expiry::cuts(&catalog, horizon, &pinned);
-        groups.iter().try_fold(false, |any, cuts| Ok(carry_out(archiver, cuts)? || any))
+        groups
+            .iter()
+            .try_fold(false, |has_removed, cuts| Ok(remove_expired(archiver, cuts)? || has_removed))
     }
 
+    /// Returns whether the end of a history must stay, because the next history is not known to
+    /// have most of its keys and the user has not released it. The result is cached, because it
+    /// takes a replay.
     fn is_pinned(
         &mut self,
         archiver: &Archiver<'_>,
@@ -65,10 +81,11 @@ impl Expirer {
         if let Some(known) = self.pinned.get(path) {
             return Ok(*known);
         }
+
         let mut later = catalog.iter().skip_while(|(run, _)| run != end.run).skip(1);
         let next = later.find_map(|(run, contents)| Some((run, contents.base_snapshots.first()?)));
         let is_pinned = match end.kept.zip(next) {
-            Some((base, next)) => !kin::descends(archiver, (end.run, base), next)?,
+            Some((base, next)) => !kin::continues_history(archiver, (end.run, base), next)?,
             None => true,
         };
         if is_pinned {
@@ -83,7 +100,9 @@ impl Expirer {
     }
 }
 
-fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
+/// Removes the files before `cuts`, after verifying the base of the last cut. Returns whether there
+/// were any.
+fn remove_expired(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
     let (dest, mut batches, mut folders) = (&archiver.dest, Vec::new(), Vec::new());
     for cut in cuts {
         // Bases go first: one without its pieces would look like damage.
@@ -96,6 +115,7 @@ fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
         folders.push(cut.run.path.clone());
     }
     batches.retain(|files| !files.is_empty());
+
     if let (Some(Cut { run, kept: Some(base), .. }), [_, ..]) = (cuts.last(), &batches[..]) {
         require_sound(archiver, run, base)?;
     }
@@ -115,22 +135,24 @@ fn require_sound(
     let path = base.path(run);
     match base.is_sound(run, archiver.dest.unpacking, archiver).map_err(archive_error_at(&path))? {
         true => Ok(()),
-        false => Err(refused(
+        false => Err(refusal(
             &path,
             "this base snapshot is damaged, so all older files are kept until the next base snapshot is older than the retention period",
         )),
     }
 }
 
-/// Removes the runs that a deposed writer has begun too late: they follow the writer's own, and have neither a base nor an entry.
-pub(super) fn strays(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool, Error> {
-    let (own, begun) = {
+/// Removes the runs that a deposed writer has begun too late: they follow the writer's own, and
+/// have neither a base nor an entry.
+pub(super) fn remove_stray_runs(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool, Error> {
+    let (own_run, begun_run) = {
         let turn = &archiver.shared().turn;
-        (turn.stored.as_ref().map(|(run, _)| run.path.clone()), turn.begun.clone())
+        (turn.stored.as_ref().map(|(run, _)| run.path.clone()), turn.begun_run.clone())
     };
-    let later = catalog.iter().skip_while(|(run, _)| Some(&run.path) != own.as_ref()).skip(1);
-    let mut any = false;
-    for (run, contents) in later.filter(|(run, _)| Some(&run.path) != begun.as_ref()) {
+
+    let later = catalog.iter().skip_while(|(run, _)| Some(&run.path) != own_run.as_ref()).skip(1);
+    let mut has_removed = false;
+    for (run, contents) in later.filter(|(run, _)| Some(&run.path) != begun_run.as_ref()) {
         let ([], [after]) =
             (&contents.base_snapshots[..], &contents.raft_index_before_each_wal_dir[..])
         else {
@@ -146,8 +168,8 @@ pub(super) fn strays(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool,
             [&run.folder_for_entries_after(*after), &run.path]
                 .iter()
                 .for_each(|it| archiver.dest.remove_if_empty(it));
-            any = true;
+            has_removed = true;
         }
     }
-    Ok(any)
+    Ok(has_removed)
 }

@@ -14,12 +14,13 @@ use crate::{
     input::datadir::{RaftIdentity, raft_identity},
 };
 
-/// A block is stored at once when its entries have this length. That bounds the memory while the archiver catches up.
+/// A block is stored at once when its entries have this length. That bounds the memory while the
+/// archiver catches up.
 const BLOCK_BYTES: usize = 2 << 20;
 
 /// Why a run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Break {
+pub(super) enum RunBreak {
     /// The WAL lacks the next entry.
     Gap,
     /// The WAL has other entries than the archive.
@@ -28,14 +29,16 @@ pub(super) enum Break {
 
 /// How far the entries of a mark were read.
 pub(super) enum Followed {
+    /// Nothing is left to read for this mark.
     All,
-    /// The same, and the member was current.
+    /// All entries were read, and the member was current.
     Current,
     /// The WAL does not have all that the member has applied.
     Short,
     /// The block is full.
     Full,
-    Broken(Break),
+    /// The WAL does not continue the run.
+    Broken(RunBreak),
 }
 
 /// A reader of the WAL.
@@ -43,16 +46,18 @@ pub(super) struct Follower {
     dir: PathBuf,
     pub tail: Tail,
     pub owner: RaftIdentity,
-    /// Index and term of the last entry that was read, and the id of the last request.
+    /// Index and term of the last entry that was read.
     last: (u64, u64),
+    /// The id of the last request that was read; 0 if it is unknown.
     request: u64,
     /// Whether the WAL has shown the last entry of the archive.
     is_joined: bool,
     /// When entries were last read without a mark. An older mark may be behind them.
-    read_ahead: Option<Duration>,
+    read_ahead_at: Option<Duration>,
 }
 
 impl Follower {
+    /// Opens the WAL in `dir` at a position before the entry `index`.
     pub fn before(index: u64, dir: &Path) -> Result<Self, Error> {
         let tail = Tail::before(index, dir).map_err(IoError::at("list", dir))?;
         let owner = raft_identity(dir).ok_or_else(|| Error::new(Cause::NoSegments).at(dir))?;
@@ -63,46 +68,53 @@ impl Follower {
             last: (0, 0),
             request: 0,
             is_joined: false,
-            read_ahead: None,
+            read_ahead_at: None,
         })
     }
 
+    /// Reads the next committed entry. `applied` is the index and term of the member's last applied
+    /// entry; without it, only the WAL's own commit index counts.
     fn next(
         &mut self,
         applied: Option<(u64, u64)>,
         clock: &dyn Clock,
     ) -> Result<Option<Committed>, Error> {
         let next = self.tail.next_committed(applied).map_err(IoError::at("read", &self.dir))?;
-        if let Some(one) = &next {
-            let before = if one.is_snapshot { 0 } else { self.request };
+        if let Some(entry) = &next {
+            let before = if entry.is_snapshot { 0 } else { self.request };
             (self.last, self.request) = (
-                (one.index, one.term),
-                RequestOrigin::of(one.kind, &one.data).map_or(before, |it| it.request_id),
+                (entry.index, entry.term),
+                RequestOrigin::of(entry.kind, &entry.data).map_or(before, |it| it.request_id),
             );
         }
-        self.read_ahead = applied.map_or_else(|| Some(clock.now().running), |_| self.read_ahead);
+        self.read_ahead_at =
+            applied.map_or_else(|| Some(clock.now().running), |_| self.read_ahead_at);
         Ok(next)
     }
 
-    fn is_behind(&self, mark: &Mark) -> bool {
-        self.read_ahead.is_some_and(|at| mark.asked.running <= at)
+    /// Returns whether `mark` was asked before entries were last read without a mark, so that it
+    /// may be behind them.
+    fn is_outdated(&self, mark: &Mark) -> bool {
+        self.read_ahead_at.is_some_and(|read_at| mark.asked.running <= read_at)
     }
 
-    /// Finds the place for a new run: where a current member is. The WAL is first read to its end, because that of an
-    /// abandoned data dir with the same ids has the member's index too.
+    /// Returns the start of a new run, which is the last applied entry of a current member. The WAL
+    /// is first read to its end, because that of an abandoned data dir with the same ids has the
+    /// member's index too.
     pub fn begin(
         &mut self,
         mark: &Mark,
         clock: &dyn Clock,
     ) -> Result<Option<ArchivedLogEnd>, Error> {
-        if self.read_ahead.is_none() {
+        if self.read_ahead_at.is_none() {
             while self.next(None, clock)?.is_some() {}
         }
         let Some((applied, current)) =
-            mark.applied.zip(mark.current).filter(|_| !self.is_behind(mark))
+            mark.applied.zip(mark.current).filter(|_| !self.is_outdated(mark))
         else {
             return Ok(None);
         };
+
         let (index, term) = (applied.index, applied.term);
         while self.next(Some((index, term)), clock)?.is_some() {}
         self.is_joined = self.last == (index, term);
@@ -124,15 +136,17 @@ impl Follower {
         block: &mut Vec<u8>,
     ) -> Result<Followed, Error> {
         let applied = mark.applied.map(|applied| (applied.index, applied.term));
-        if applied.is_some() && self.is_behind(mark) {
+        if applied.is_some() && self.is_outdated(mark) {
             return Ok(Followed::All);
         }
-        // A current member has applied every committed entry.
+        // A current member has applied every committed entry, so only a restore puts it behind the
+        // archive.
         if mark.current.is_some() && applied.is_some_and(|(index, _)| index < end.index) {
-            return Ok(Followed::Broken(Break::Restored));
+            return Ok(Followed::Broken(RunBreak::Restored));
         }
+
         while block.len() < BLOCK_BYTES {
-            let Some(one) = self.next(applied, clock)? else {
+            let Some(entry) = self.next(applied, clock)? else {
                 let has_all = applied.is_none_or(|(index, _)| index <= self.last.0);
                 if let Some(current) = mark.current.filter(|_| has_all && self.is_joined) {
                     end.earliest_time_of_next_commit = current;
@@ -140,19 +154,20 @@ impl Follower {
                 }
                 return Ok(if has_all { Followed::All } else { Followed::Short });
             };
-            match self.continues(&one, end) {
+            match self.continues(&entry, end) {
                 Ok(true) => {}
                 Ok(false) => continue,
                 Err(why) => return Ok(Followed::Broken(why)),
             }
-            let Committed { index, term, kind, .. } = one;
+
+            let Committed { index, term, kind, .. } = entry;
             let latest = if applied.is_some() { mark.answered } else { clock.now() }.latest();
             TimedRaftEntry {
                 index,
                 term,
                 commit_time_bounds: (end.earliest_time_of_next_commit.min(latest), latest),
                 kind,
-                data: &one.data,
+                data: &entry.data,
             }
             .append_to(block);
             (end.index, end.term, end.request) = (index, term, self.request);
@@ -160,19 +175,21 @@ impl Follower {
         Ok(Followed::Full)
     }
 
-    /// Whether `one` is the next entry for the archive, and not one that it has.
-    fn continues(&mut self, one: &Committed, end: &ArchivedLogEnd) -> Result<bool, Break> {
-        match (one.index.checked_sub(end.index), self.is_joined) {
+    /// Returns whether `entry` is the next one for the archive, or `false` if the archive has it
+    /// already. The WAL must first show the archive's last entry, with the same term and request.
+    /// An error says why the run ends.
+    fn continues(&mut self, entry: &Committed, end: &ArchivedLogEnd) -> Result<bool, RunBreak> {
+        match (entry.index.checked_sub(end.index), self.is_joined) {
             (None, false) => Ok(false),
-            (Some(0), false) if one.term != end.term => Err(Break::Restored),
+            (Some(0), false) if entry.term != end.term => Err(RunBreak::Restored),
             (Some(0), false) if [0, self.request].contains(&end.request) => {
                 self.is_joined = true;
                 Ok(false)
             }
-            (Some(0), false) if self.request == 0 => Err(Break::Gap),
-            (Some(1), true) if !one.is_snapshot => Ok(true),
-            (Some(1..), _) if one.term >= end.term => Err(Break::Gap),
-            _ => Err(Break::Restored),
+            (Some(0), false) if self.request == 0 => Err(RunBreak::Gap),
+            (Some(1), true) if !entry.is_snapshot => Ok(true),
+            (Some(1..), _) if entry.term >= end.term => Err(RunBreak::Gap),
+            _ => Err(RunBreak::Restored),
         }
     }
 }

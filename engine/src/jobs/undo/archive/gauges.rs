@@ -1,4 +1,5 @@
-//! The metrics and the health of the archiver. They have threads of their own, so that the lag rises whatever else hangs.
+//! The metrics and the health of the archiver. They have threads of their own, so that the reported
+//! lag keeps rising if another thread hangs.
 
 use std::{
     path::Path,
@@ -9,7 +10,7 @@ use std::{
 use super::{
     Options,
     clock::Now,
-    plan::{due::IDLE, lock::PATIENCE},
+    plan::{due::MAX_IDLE_PAUSE, lock::PATIENCE},
     shared::{Archiver, Role, Shared, locked},
 };
 use crate::{
@@ -18,31 +19,36 @@ use crate::{
     jobs::backup::metrics::{Labels, Metrics},
 };
 
-/// Shows a running archiver to other threads, such as those of an HTTP server. Clones show the same one.
+/// Shows a running archiver to other threads, such as those of an HTTP server. Clones show the same
+/// one.
 #[derive(Clone, Debug, Default)]
-pub struct Monitor(Arc<Mutex<Option<Shown>>>);
+pub struct Monitor(Arc<Mutex<Option<Status>>>);
 
+/// What a [`Monitor`] shows.
 #[derive(Debug)]
-struct Shown {
+struct Status {
     metrics: String,
     health: Result<&'static str, &'static str>,
 }
 
 impl Monitor {
-    /// The metrics in the text format of Prometheus. They are empty until the archiver has started.
+    /// Returns the metrics in the text format of Prometheus. They are empty until the archiver has
+    /// started.
     pub fn metrics(&self) -> String {
-        locked(&self.0).as_ref().map(|shown| shown.metrics.clone()).unwrap_or_default()
+        locked(&self.0).as_ref().map(|status| status.metrics.clone()).unwrap_or_default()
     }
 
-    /// Returns `writer` if the archive is current, and `standby` if this archiver could take it over.
+    /// Returns `writer` if the archive is current, and `standby` if this archiver could take it
+    /// over.
     ///
     /// # Errors
     /// A sentence that says why neither holds.
     pub fn health(&self) -> Result<&'static str, &'static str> {
-        locked(&self.0).as_ref().map_or(Err("the archiver is starting"), |shown| shown.health)
+        locked(&self.0).as_ref().map_or(Err("the archiver is starting"), |status| status.health)
     }
 }
 
+/// Publishes the metrics to a file and to a [`Monitor`].
 pub(super) struct Gauges<'g> {
     sources: &'g [&'g Path],
     dest: &'g Path,
@@ -51,17 +57,19 @@ pub(super) struct Gauges<'g> {
 }
 
 impl<'g> Gauges<'g> {
-    /// Refuses wrong labels and a wrong file. A folder that is missing may still appear.
+    /// Checks the labels and the metrics file. If the file's directory is missing, it is checked
+    /// later, because it may still appear.
     pub fn new(options: &Options, sources: &'g [&'g Path], dest: &'g Path) -> Result<Self, Error> {
         let mut gauges = Self { sources, dest, labels: Labels::default(), file: OnceLock::new() };
         options.labels.iter().try_for_each(|(name, value)| gauges.labels.add(name, value))?;
         if let Some(file) = options.metrics.as_ref().filter(|file| parent(file).is_dir()) {
-            gauges.checked(file)?;
+            gauges.metrics_file(file)?;
         }
         Ok(gauges)
     }
 
-    fn checked(&self, file: &Path) -> Result<&Metrics, Error> {
+    /// Returns the metrics file, which is checked on first use.
+    fn metrics_file(&self, file: &Path) -> Result<&Metrics, Error> {
         if let Some(metrics) = self.file.get() {
             return Ok(metrics);
         }
@@ -70,41 +78,47 @@ impl<'g> Gauges<'g> {
         Ok(self.file.get_or_init(|| metrics))
     }
 
+    /// Writes the metrics file, if there is one.
     pub fn write(&self, archiver: &Archiver<'_>) -> Result<(), Error> {
         let Some(file) = &archiver.options.metrics else { return Ok(()) };
-        self.checked(file)?.write("archive", values(archiver))
+        self.metrics_file(file)?.write("archive", values(archiver))
     }
 
+    /// Updates the monitor, if there is one.
     pub fn show(&self, archiver: &Archiver<'_>) {
         if let Some(monitor) = &archiver.options.monitor {
             let (metrics, health) =
                 (self.labels.text("archive", values(archiver)), health(archiver));
-            *locked(&monitor.0) = Some(Shown { metrics, health });
+            *locked(&monitor.0) = Some(Status { metrics, health });
         }
     }
 }
 
-/// Updates the newest moment, and returns its age.
-fn lag(shared: &mut Shared, now: Now) -> Duration {
+/// Updates the newest moment that can be restored, and returns its age.
+fn update_lag(shared: &mut Shared, now: Now) -> Duration {
     let turn = &shared.turn;
     // Without a base, the entries of a run restore nothing.
-    let usable =
-        turn.stored.as_ref().zip(turn.based.as_ref()).filter(|(end, base)| end.0.path == base.0);
+    let usable = turn
+        .stored
+        .as_ref()
+        .zip(turn.newest_base.as_ref())
+        .filter(|(end, base)| end.0.path == base.0);
     shared.newest = usable
-        .map(|((_, end), _)| (end.earliest_time_of_next_commit, turn.proven))
+        .map(|((_, end), _)| (end.earliest_time_of_next_commit, turn.complete_until))
         .or(shared.newest);
     match shared.newest {
-        Some((_, Some(proven))) => now.since(proven),
+        Some((_, Some(complete_until))) => now.since(complete_until),
         Some((time, None)) => now.wall.since(time).max(now.since(turn.began)),
         None => now.running,
     }
 }
 
+/// Returns the result for [`Monitor::health`].
 fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
     let (now, mut shared) = (archiver.now(), archiver.shared());
-    let overdue = lag(&mut shared, now).saturating_sub(archiver.options.interval);
+    let overdue = update_lag(&mut shared, now).saturating_sub(archiver.options.interval);
     match shared.role {
-        _ if shared.unproven.is_some_and(|since| now.since(since) > PATIENCE) => {
+        _ if shared.unconfirmed_since.is_some_and(|since| now.since(since) > PATIENCE) => {
             Err("the member is down or disconnected from its cluster")
         }
         Role::Standby => Ok("standby"),
@@ -114,18 +128,21 @@ fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
         Role::Writer if shared.newest.is_none() => {
             Err("the continuous archive has no base snapshot yet")
         }
-        Role::Writer if overdue > 2 * IDLE => Err("the continuous archive lags behind the member"),
+        Role::Writer if overdue > 2 * MAX_IDLE_PAUSE => {
+            Err("the continuous archive lags behind the member")
+        }
         Role::Writer => Ok("writer"),
     }
 }
 
-/// The name, the help and the value of each gauge. A standby knows nothing about the archive.
+/// Returns the name, the help and the value of each gauge. A standby omits those about the archive,
+/// which it knows nothing about.
 fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'static str), String)> {
     let mut shared = archiver.shared();
-    let (lag, role) = (lag(&mut shared, archiver.now()), shared.role);
+    let (lag, role) = (update_lag(&mut shared, archiver.now()), shared.role);
     let seconds = |time: Option<Time>| time.map(|time| time.seconds().to_string());
     let number = |number: usize| Some(number.to_string());
-    let of_archive = [
+    let archive_gauges = [
         (
             "lag_seconds",
             "Age of the newest point in time that can be restored.",
@@ -144,7 +161,7 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
         (
             "base_timestamp_seconds",
             "Creation time of the newest base snapshot.",
-            seconds(shared.turn.based.as_ref().map(|(_, time)| *time)),
+            seconds(shared.turn.newest_base.as_ref().map(|(_, time)| *time)),
         ),
         (
             "gaps",
@@ -157,7 +174,7 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
             number(shared.mismatches),
         ),
     ];
-    let own = [
+    let own_gauges = [
         ("writer", "Whether this archiver holds the lock.", number((role == Role::Writer).into())),
         (
             "clock_steps",
@@ -165,6 +182,6 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
             number(shared.clock_steps),
         ),
     ];
-    let all = of_archive.into_iter().filter(move |_| role != Role::Standby).chain(own);
+    let all = archive_gauges.into_iter().filter(move |_| role != Role::Standby).chain(own_gauges);
     all.filter_map(|(name, help, value)| Some(((name, help), value?)))
 }

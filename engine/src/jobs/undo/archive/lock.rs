@@ -11,7 +11,7 @@ use std::{
 use super::{
     claim::{self, Claim},
     clock::Clock,
-    plan::lock::{EXPIRY, Seen},
+    plan::lock::{EXPIRY, LockState},
     shared::locked,
 };
 use crate::{
@@ -19,18 +19,20 @@ use crate::{
     input::archive::Stores,
 };
 
+/// The lock that allows one archiver at a time to write.
 pub(super) struct Lock<'l> {
     file: PathBuf,
     clock: &'l dyn Clock,
-    /// It has a mutex of its own, so that no piece waits for a renewal.
+    /// The claim, for an object store. It has a mutex of its own, so that no piece waits for a
+    /// renewal.
     claim: Option<Mutex<Claim<'l>>>,
-    held: Mutex<Option<Held>>,
+    held: Mutex<Option<HeldLock>>,
 }
 
-enum Held {
-    /// The kernel releases the lock however the process ends.
+enum HeldLock {
+    /// A locked file. The kernel releases the lock however the process ends.
     File(File),
-    /// When the store last showed it.
+    /// A claim, with the running time at which the store last confirmed it.
     Claim(Duration),
 }
 
@@ -41,34 +43,40 @@ impl<'l> Lock<'l> {
     }
 
     /// Looks once, and takes the lock if it is free.
-    pub fn take(&self) -> io::Result<Seen> {
+    pub fn take(&self) -> io::Result<LockState> {
         if let Some(mut claim) = self.claim.as_ref().map(locked) {
-            return claim.take().inspect(|seen| self.shown(*seen == Seen::Free));
+            return claim.take().inspect(|seen| self.record_claim(*seen == LockState::Free));
         }
         let file = File::options().create(true).append(true).open(&self.file)?;
         match os::try_lock(&file) {
-            Ok(()) => *locked(&self.held) = Some(Held::File(file)),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Seen::Held),
+            Ok(()) => *locked(&self.held) = Some(HeldLock::File(file)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(LockState::Held),
             Err(_) => return Err(io::ErrorKind::Unsupported.into()),
         }
-        Ok(Seen::Free)
+        Ok(LockState::Free)
     }
 
-    fn shown(&self, is_held: bool) {
-        *locked(&self.held) = is_held.then(|| Held::Claim(self.clock.now().running));
+    /// Records whether the store has just confirmed the claim.
+    fn record_claim(&self, is_held: bool) {
+        *locked(&self.held) = is_held.then(|| HeldLock::Claim(self.clock.now().running));
     }
 
     pub fn is_held(&self) -> bool {
         locked(&self.held).is_some()
     }
 
-    /// Checks the lock without a request. That is enough for a write that does no harm if it comes late.
+    /// Checks the lock without a request. That is enough for a write that does no harm if it comes
+    /// late.
     pub fn check(&self) -> io::Result<()> {
         let mut held = locked(&self.held);
         match &*held {
-            Some(Held::Claim(shown)) if self.clock.now().since(*shown) < EXPIRY => Ok(()),
-            Some(Held::Claim(_)) => Err(io::Error::other("the lock was not renewed in time")),
-            Some(Held::File(file)) if self.names(file)? => Ok(()),
+            Some(HeldLock::Claim(confirmed_at))
+                if self.clock.now().since(*confirmed_at) < EXPIRY =>
+            {
+                Ok(())
+            }
+            Some(HeldLock::Claim(_)) => Err(io::Error::other("the lock was not renewed in time")),
+            Some(HeldLock::File(file)) if self.is_lock_file(file)? => Ok(()),
             _ => {
                 *held = None;
                 Err(io::Error::other("the lock no longer exists or is held by another archiver"))
@@ -76,8 +84,9 @@ impl<'l> Lock<'l> {
         }
     }
 
-    /// After a mount or a removal, the name is that of another file, which anybody can lock.
-    fn names(&self, file: &File) -> io::Result<bool> {
+    /// Returns whether the path of the lock still names `file`. After a mount or a removal, it
+    /// names another file, which anybody can lock.
+    fn is_lock_file(&self, file: &File) -> io::Result<bool> {
         let id = |found: fs::Metadata| (found.dev(), found.ino());
         match fs::metadata(&self.file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -85,25 +94,26 @@ impl<'l> Lock<'l> {
         }
     }
 
-    /// Proves that there is no successor yet, whatever the clocks have missed.
+    /// Renews a claim at once, and checks the lock. This proves that there is no successor yet,
+    /// even if the clocks have missed a pause.
     pub fn confirm(&self) -> io::Result<()> {
         self.renew(|_| true).and_then(|()| self.check())
     }
 
-    /// Renews the lock if that is due, and notices its loss.
-    pub fn keep(&self) -> io::Result<()> {
+    /// Renews the lock if that is due. A lost lock is no error here; [`Lock::is_held`] shows it.
+    pub fn keep_alive(&self) -> io::Result<()> {
         self.renew(Claim::is_due)?;
         self.check().or_else(|error| if self.is_held() { Err(error) } else { Ok(()) })
     }
 
     fn renew(&self, is_due: fn(&Claim<'l>) -> bool) -> io::Result<()> {
         let claim = self.claim.as_ref().map(locked).filter(|claim| is_due(claim));
-        claim.map_or(Ok(()), |mut claim| claim.renew().map(|is_held| self.shown(is_held)))
+        claim.map_or(Ok(()), |mut claim| claim.renew().map(|is_held| self.record_claim(is_held)))
     }
 
     pub fn release(&self) {
         let claim = self.claim.as_ref().map(locked);
-        self.shown(false);
+        self.record_claim(false);
         if let Some(mut claim) = claim {
             claim.release();
         }

@@ -1,4 +1,4 @@
-//! What the threads of the archiver share.
+//! The state that the threads of the archiver share.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,7 +11,7 @@ use std::{
 use super::{
     Dest, Event, Incident, Member, Options, Removal,
     clock::{Clock, Now},
-    watch::{Applied, Mark},
+    watch::{AppliedEntry, Mark},
 };
 use crate::{
     base::{finding::counted, progress::Progress, time::Time},
@@ -22,9 +22,10 @@ use crate::{
 /// How often a thread that waits looks for work.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
-/// How often lasting trouble is told again.
+/// How often a lasting problem is reported again.
 pub(super) const REMINDER: Duration = Duration::from_secs(60);
 
+/// Everything that the threads of an archiver need.
 pub(super) struct Archiver<'a> {
     pub wal_dir: &'a Path,
     pub dest: Dest<'a>,
@@ -32,73 +33,89 @@ pub(super) struct Archiver<'a> {
     pub clock: &'a dyn Clock,
     pub options: &'a Options,
     pub progress: &'a dyn Progress,
+    /// Receives the events for the caller.
     pub tell: &'a (dyn Fn(Event<'_>) + Sync),
     pub shared: Mutex<Shared>,
 }
 
+/// The relation of this archiver to the lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Role {
     /// It has no lock, and knows of no writer.
     #[default]
     Waiting,
+    /// Another archiver has the lock.
     Standby,
+    /// It has the lock.
     Writer,
     /// It stores the rest, and releases the lock.
     Leaving,
 }
 
-/// Durations are running times.
+/// The mutable state of an archiver. Each `Duration` is a point in its running time.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub role: Role,
     pub turn: Turn,
-    /// When the member was last asked, and its answer, if that has shown that it is current.
-    pub current: Option<(Duration, Applied)>,
-    /// When the first question was asked that has no such answer.
-    pub unproven: Option<Duration>,
+    /// When the member was last asked, and its answer, if that showed the member to be current.
+    pub current: Option<(Duration, AppliedEntry)>,
+    /// Since when no request has shown the member to be current.
+    pub unconfirmed_since: Option<Duration>,
     /// The versions of the member and of its storage.
     pub version: String,
     /// The newest moment that can be restored, and its running time if this archiver has stored it.
     pub newest: Option<(Time, Option<Duration>)>,
+    /// The time of the oldest base.
     pub oldest: Option<Time>,
+    /// Number of runs after the first.
     pub gaps: usize,
+    /// Number of bases that were made because the archive's HashKV differed from the member's.
     pub mismatches: usize,
     pub clock_steps: usize,
-    /// Why the WAL is not the member's. The archiver then stops as if it was asked to, and fails with this.
+    /// Why the WAL is not the member's. The archiver then stops as if it was asked to, and fails
+    /// with this.
     pub stale: Option<Error>,
+    /// Whether the member has been asked for the last time, after the archiver began to stop.
     pub has_last_mark: bool,
+    /// Whether all threads must end.
     pub has_ended: bool,
 }
 
-/// What only holds as long as the lock.
+/// The state that is only valid while this archiver holds the lock.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
     pub began: Duration,
+    /// The marks whose entries have not been read yet.
     pub marks: VecDeque<Mark>,
     /// The last run that this turn has begun.
-    pub begun: Option<PathBuf>,
-    /// How far the store has the log.
+    pub begun_run: Option<PathBuf>,
+    /// The run and the end of the last piece that was stored.
     pub stored: Option<(WalArchiverRun, ArchivedLogEnd)>,
     /// The store has every write that was acknowledged before this.
-    pub proven: Option<Duration>,
-    /// The notes of that run, and a reading of the clock that the last one describes.
+    pub complete_until: Option<Duration>,
+    /// The clock notes of the stored run.
     pub steps: Vec<ClockChangeNote>,
-    pub noted: Option<Now>,
+    /// A reading of the clock that the last of these notes describes.
+    pub noted_clock: Option<Now>,
     /// Since when the WAL cannot be followed.
-    pub unfollowed: Option<Duration>,
-    pub is_failing: bool,
+    pub unfollowed_since: Option<Duration>,
+    /// Whether the last attempt to store a piece or a note has failed.
+    pub is_store_failing: bool,
     /// The length of the entries since the last base.
     pub entry_bytes: u64,
-    /// The number of pieces since the last merge, and the bytes of some, which it need not fetch.
+    /// Number of pieces since the last merge.
     pub new_pieces: u32,
-    pub recent: HashMap<PathBuf, Vec<u8>>,
+    /// The content of some of these pieces, so that the merge need not fetch them.
+    pub recent_pieces: HashMap<PathBuf, Vec<u8>>,
     /// Since when a base waits for the next piece.
-    pub awaited: Option<Duration>,
+    pub base_waiting_since: Option<Duration>,
+    /// Whether the next piece begins a new folder, because a base was stored.
     pub needs_folder: bool,
     /// The newest run with a base, and the time of that base.
-    pub based: Option<(PathBuf, Time)>,
+    pub newest_base: Option<(PathBuf, Time)>,
 }
 
+/// Locks `mutex`, even if another thread has panicked while holding it.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -112,13 +129,14 @@ impl Archiver<'_> {
         self.clock.now()
     }
 
+    /// Returns whether the archiver is ending, on request or because of a failure.
     pub fn is_stopping(&self) -> bool {
         let (is_asked, shared) = (self.progress.interrupted(), self.shared());
         is_asked || shared.has_ended || shared.stale.is_some()
     }
 
-    /// Runs one thread. If it panics, the others end too.
-    pub fn guarded<T>(&self, work: impl FnOnce() -> T) -> T {
+    /// Runs `work`. If it panics, the other threads are told to end too.
+    pub fn stop_on_panic<T>(&self, work: impl FnOnce() -> T) -> T {
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
             self.shared().has_ended = true;
             resume_unwind(panic)
@@ -129,21 +147,24 @@ impl Archiver<'_> {
         (self.tell)(Event::Note(text));
     }
 
+    /// Reports an incident to the caller, first as text and then as data.
     pub fn report(&self, incident: Incident, text: &str) {
-        (self.tell)(if incident.is_usual() { Event::Note(text) } else { Event::Alert(text) });
+        (self.tell)(if incident.is_routine() { Event::Note(text) } else { Event::Alert(text) });
         (self.tell)(Event::Incident(&incident));
     }
 
-    /// Removes `files` of one folder. It says so first, so that a kill hides no removal.
+    /// Removes `files` of one folder. It confirms the lock and reports the removal first, so that
+    /// no removal goes unreported if the process is killed.
     pub fn remove(&self, files: &[PathBuf], why: Removal) -> Result<(), Error> {
         let names = match files {
             [] => return Ok(()),
-            [one] => one.display().to_string(),
+            [only] => only.display().to_string(),
             [first, .., last] => {
                 format!("{} to {}", first.display(), last.file_name().unwrap_or_default().display())
             }
         };
-        self.dest.confirm()?;
+        self.dest.confirm_lock()?;
+
         let reason = match why {
             Removal::Expired => "expired",
             Removal::Merged => "merged",
@@ -165,27 +186,32 @@ impl Progress for Archiver<'_> {
     }
 }
 
-/// Tells when some work begins to fail, and when it succeeds again.
-pub(super) struct Trouble {
+/// Reports when some repeated work begins to fail, and when it succeeds again.
+pub(super) struct FailureReporter {
     work: &'static str,
-    told: Option<Duration>,
+    /// When a failure was last reported; `None` if the work has succeeded since.
+    reported_at: Option<Duration>,
 }
 
-impl Trouble {
+impl FailureReporter {
     pub fn new(work: &'static str) -> Self {
-        Self { work, told: None }
+        Self { work, reported_at: None }
     }
 
+    /// Returns the value of `result`. A failure is reported at most once per [`REMINDER`], and not
+    /// at all once the archiver or its turn is ending.
     pub fn check<T>(&mut self, archiver: &Archiver<'_>, result: Result<T, Error>) -> Option<T> {
         match &result {
-            Ok(_) if self.told.take().is_some() => {
+            Ok(_) if self.reported_at.take().is_some() => {
                 archiver.note(&format!("{} works again", self.work))
             }
             Err(error)
                 if !archiver.interrupted()
-                    && self.told.is_none_or(|told| archiver.now().since(told) > REMINDER) =>
+                    && self
+                        .reported_at
+                        .is_none_or(|reported_at| archiver.now().since(reported_at) > REMINDER) =>
             {
-                self.told = Some(archiver.now().running);
+                self.reported_at = Some(archiver.now().running);
                 (archiver.tell)(Event::Trouble(self.work, error));
             }
             _ => {}

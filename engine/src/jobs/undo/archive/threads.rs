@@ -1,15 +1,17 @@
-//! Gives each kind of work a thread, so that a slow store, a dead member or a large base delays nothing else.
+//! Gives each kind of work a thread, so that a slow store, a dead member or a large base delays
+//! nothing else.
 //!
-//! The work itself comes in steps that never sleep. The simulation takes the same steps in one thread.
+//! The work itself comes in steps that never sleep. The simulation in the tests takes the same
+//! steps in one thread.
 
 use std::{panic::resume_unwind, thread, time::Duration};
 
 use super::{
     Incident,
     gauges::Gauges,
-    shared::{Archiver, POLL, Role, Trouble},
+    shared::{Archiver, FailureReporter, POLL, Role},
     ship::Shipper,
-    stale::Lookout,
+    stale::StaleWalDetector,
     tidy::Tidier,
     turns::{self, Candidate},
     watch::{self, TICK},
@@ -17,16 +19,20 @@ use super::{
 use crate::{base::progress::Progress as _, error::Error};
 
 /// How long a stopped archiver tries to store the rest.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Starts the background threads, and takes turns on this thread until the archiver ends.
 pub(super) fn run(archiver: &Archiver<'_>, gauges: &Gauges<'_>) -> Result<(), Error> {
     let second = Duration::from_secs(1);
     thread::scope(|scope| {
-        // If a thread cannot start, the earlier ones must end, or the scope would wait for them for ever.
-        archiver.guarded(|| {
-            scope.spawn(|| archiver.guarded(|| ask(archiver)));
-            scope.spawn(|| archiver.guarded(|| look_out(archiver)));
-            scope.spawn(|| repeat(archiver, TICK, "renewing the lock", || archiver.dest.keep()));
+        // If a thread cannot start, the earlier ones must end, or the scope would wait for them for
+        // ever.
+        archiver.stop_on_panic(|| {
+            scope.spawn(|| archiver.stop_on_panic(|| poll_member(archiver)));
+            scope.spawn(|| archiver.stop_on_panic(|| watch_for_stale_wal(archiver)));
+            scope.spawn(|| {
+                repeat(archiver, TICK, "renewing the lock", || archiver.dest.keep_lock_alive())
+            });
             scope.spawn(|| {
                 repeat(archiver, second, "writing the metrics", || gauges.write(archiver))
             });
@@ -37,34 +43,39 @@ pub(super) fn run(archiver: &Archiver<'_>, gauges: &Gauges<'_>) -> Result<(), Er
                 })
             });
         });
-        let done = archiver.guarded(|| take_turns(archiver));
+
+        let done = archiver.stop_on_panic(|| take_turns(archiver));
         let mut shared = archiver.shared();
         shared.has_ended = true;
         shared.stale.take().map_or(done, Err)
     })
 }
 
+/// Calls `work` with a `pause` in between until the archiver ends, and reports its failures under
+/// `name`.
 fn repeat(
     archiver: &Archiver<'_>,
     pause: Duration,
     name: &'static str,
     work: impl Fn() -> Result<(), Error>,
 ) {
-    let (mut trouble, mut due) = (Trouble::new(name), Duration::ZERO);
+    let (mut failures, mut due) = (FailureReporter::new(name), Duration::ZERO);
     while !archiver.shared().has_ended {
         if archiver.now().running >= due {
-            trouble.check(archiver, archiver.guarded(&work));
+            failures.check(archiver, archiver.stop_on_panic(&work));
             due = archiver.now().running + pause;
         }
         thread::sleep(TICK / 2);
     }
 }
 
-fn ask(archiver: &Archiver<'_>) {
-    let mut asking = Trouble::new("asking the member");
+/// Asks the member regularly what it has applied, and once more after the archiver has begun to
+/// stop.
+fn poll_member(archiver: &Archiver<'_>) {
+    let mut failures = FailureReporter::new("asking the member");
     while !archiver.shared().has_ended {
         let (is_last, asked) = (archiver.is_stopping(), archiver.now().running);
-        asking.check(archiver, watch::ask(archiver));
+        failures.check(archiver, watch::ask(archiver));
         if is_last {
             break;
         }
@@ -74,21 +85,23 @@ fn ask(archiver: &Archiver<'_>) {
     archiver.shared().has_last_mark = true;
 }
 
-fn look_out(archiver: &Archiver<'_>) {
-    let mut lookout = Lookout::default();
+/// Stops the archiver once the WAL turns out not to be the member's.
+fn watch_for_stale_wal(archiver: &Archiver<'_>) {
+    let mut detector = StaleWalDetector::default();
     while !archiver.is_stopping() {
-        match lookout.step(archiver) {
+        match detector.step(archiver) {
             Ok(()) => thread::sleep(TICK),
             Err(error) => archiver.shared().stale = Some(error),
         }
     }
 }
 
+/// Waits for the lock and runs a turn, again and again, until the archiver stops.
 fn take_turns(archiver: &Archiver<'_>) -> Result<(), Error> {
     let mut candidate = Candidate::new();
     loop {
         match candidate.step(archiver)? {
-            Some(shipper) => turn(archiver, shipper).map(|()| candidate.resume(archiver))?,
+            Some(shipper) => run_turn(archiver, shipper).map(|()| candidate.resume(archiver))?,
             None => thread::sleep(POLL),
         }
         if archiver.is_stopping() {
@@ -97,23 +110,25 @@ fn take_turns(archiver: &Archiver<'_>) -> Result<(), Error> {
     }
 }
 
-fn turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
+/// Runs one turn: a new thread ships the WAL, while this one makes bases and tidies.
+fn run_turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
     thread::scope(|scope| {
         let shipping = scope.spawn(|| {
-            let shipped = archiver.guarded(|| ship(archiver, shipper));
-            // A base may wait for a dead member much longer.
+            let shipped = archiver.stop_on_panic(|| ship(archiver, shipper));
+            // Release the lock here, because a base may wait for a dead member much longer.
             archiver.shared().role = Role::Leaving;
             archiver.dest.lock.release();
             shipped
         });
-        // Bases need the caller's thread pool.
+        // Bases are made on this thread, because they need the caller's thread pool.
         let mut tidier = Tidier::new();
         while !archiver.interrupted() {
-            archiver.guarded(|| tidier.step(archiver, &|| thread::sleep(POLL)));
+            archiver.stop_on_panic(|| tidier.step(archiver, &|| thread::sleep(POLL)));
             thread::sleep(POLL);
         }
         shipping.join().unwrap_or_else(|panic| resume_unwind(panic))
     })?;
+
     let stored = archiver.shared().turn.stored.clone();
     if archiver.is_stopping()
         && stored.is_none_or(|(run, _)| {
@@ -127,30 +142,38 @@ fn turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
     Ok(())
 }
 
+/// Stores entries until the turn ends, and then the rest. If the archiver is stopping, it retries
+/// that for up to [`SHUTDOWN_TIMEOUT`].
 fn ship(archiver: &Archiver<'_>, mut shipper: Shipper) -> Result<(), Error> {
-    let mut storing = Trouble::new("storing the WAL");
+    let mut failures = FailureReporter::new("storing the WAL");
     let is_stopped = || {
         let shared = archiver.shared();
         shared.has_last_mark || shared.has_ended
     };
     while !is_stopped() && !turns::is_over(archiver) {
-        let stored = storing.check(archiver, shipper.step(archiver));
+        let stored = failures.check(archiver, shipper.step(archiver));
         thread::sleep(stored.map_or(TICK, |()| POLL.min(archiver.options.interval) / 2));
     }
+
     let stopped = archiver.now().running;
     loop {
         match shipper.finish(archiver) {
             // The next writer finds the rest in its WAL.
             _ if !archiver.is_stopping() => return Ok(()),
-            Err(_) if archiver.dest.lock.is_held() && archiver.now().since(stopped) < PATIENCE => {
+            Err(_)
+                if archiver.dest.lock.is_held()
+                    && archiver.now().since(stopped) < SHUTDOWN_TIMEOUT =>
+            {
                 thread::sleep(TICK)
             }
             stored => {
-                return stored.and_then(|()| shipper.unread.map_or(Ok(()), Err)).map_err(|error| {
-                    error.with_message_prefix(
-                        "the last WAL entries were not archived before shutdown",
-                    )
-                });
+                return stored.and_then(|()| shipper.read_error.map_or(Ok(()), Err)).map_err(
+                    |error| {
+                        error.with_message_prefix(
+                            "the last WAL entries were not archived before shutdown",
+                        )
+                    },
+                );
             }
         }
     }

@@ -1,6 +1,8 @@
-//! The slow work of a turn: makes the bases that are due, merges small pieces, and lets old files expire.
+//! The slow work of a turn: makes the bases that are due, merges small pieces, and lets old files
+//! expire.
 //!
-//! A file is only removed after what replaces it was read back, so a kill at any step loses no moment.
+//! A file is only removed after what replaces it was read back, so a kill at any step loses no
+//! moment.
 
 use std::{
     collections::HashMap,
@@ -10,15 +12,15 @@ use std::{
 
 use super::{
     Incident, Removal,
-    about::About,
-    bases::{Maker, Packed},
+    about::BaseNote,
+    bases::{BaseMaker, PackedBase},
     expire::{self, Expirer},
     plan::{
-        due::{self, SinceBase, Supplier},
+        due::{self, BaseSource, SinceBase},
         expiry::Catalog,
         merge::{self, Merge},
     },
-    shared::{Archiver, Trouble},
+    shared::{Archiver, FailureReporter},
 };
 use crate::{
     base::collections::StableSort,
@@ -30,24 +32,30 @@ use crate::{
     jobs::reading::input::archive_error_at,
 };
 
-/// The first and the longest pause after a base has failed. A snapshot costs the member much.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// The pause after a base has failed. It doubles with each failure, because a snapshot is expensive
+/// for the member.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(300);
 
 /// The newest base of a run.
-struct Newest {
+struct NewestBase {
     run: WalArchiverRun,
     base: Option<BaseSnapshot>,
-    about: Option<About>,
+    about: Option<BaseNote>,
 }
 
+/// Makes bases, merges pieces and removes expired files during one turn.
 pub(super) struct Tidier {
-    newest: Option<Newest>,
-    unsent: Option<Packed>,
+    newest: Option<NewestBase>,
+    /// A base that is made, but not stored yet.
+    unsent: Option<PackedBase>,
+    /// Whether a damaged piece was found since the last base.
     has_damage: bool,
-    basing: Trouble,
-    next_base: Duration,
-    pause: Duration,
-    tidying: Trouble,
+    base_failures: FailureReporter,
+    next_base_attempt: Duration,
+    retry_pause: Duration,
+    tidy_failures: FailureReporter,
+    /// When the archive was last tidied; `None` if that is due at once.
     tidied: Option<Duration>,
     expirer: Expirer,
     /// Up to which entry each folder is merged; `None` if it is finished.
@@ -60,10 +68,10 @@ impl Tidier {
             newest: None,
             unsent: None,
             has_damage: false,
-            basing: Trouble::new("making a base snapshot"),
-            next_base: Duration::ZERO,
-            pause: PAUSES.0,
-            tidying: Trouble::new("cleaning up the continuous archive"),
+            base_failures: FailureReporter::new("making a base snapshot"),
+            next_base_attempt: Duration::ZERO,
+            retry_pause: FIRST_RETRY_PAUSE,
+            tidy_failures: FailureReporter::new("cleaning up the continuous archive"),
             tidied: None,
             expirer: Expirer::default(),
             merged: HashMap::new(),
@@ -72,27 +80,30 @@ impl Tidier {
 
     /// Does what is due. It calls `wait` while a base waits for the log.
     pub fn step(&mut self, archiver: &Archiver<'_>, wait: &dyn Fn()) {
-        let may_try = archiver.now().running >= self.next_base;
+        let may_try = archiver.now().running >= self.next_base_attempt;
         if let Some(made) = may_try.then(|| self.base_if_due(archiver, wait).transpose()).flatten()
         {
-            match self.basing.check(archiver, made) {
-                Some(()) => (self.tidied, self.pause) = (None, PAUSES.0),
+            match self.base_failures.check(archiver, made) {
+                Some(()) => (self.tidied, self.retry_pause) = (None, FIRST_RETRY_PAUSE),
                 None => {
-                    self.next_base = archiver.now().running + self.pause;
-                    self.pause = PAUSES.1.min(2 * self.pause);
+                    self.next_base_attempt = archiver.now().running + self.retry_pause;
+                    self.retry_pause = MAX_RETRY_PAUSE.min(2 * self.retry_pause);
                 }
             }
         }
+
         let (options, pieces) = (archiver.options, archiver.shared().turn.new_pieces);
-        let waited = self.tidied.map_or(Duration::MAX, |at| archiver.now().since(at));
-        if due::tidying(pieces, waited, options.interval, options.keep) {
+        let waited = self.tidied.map_or(Duration::MAX, |tidied_at| archiver.now().since(tidied_at));
+        if due::is_tidying_due(pieces, waited, options.interval, options.keep) {
             archiver.shared().turn.new_pieces = 0;
             let tidied = self.tidy(archiver);
-            self.tidying.check(archiver, tidied);
+            self.tidy_failures.check(archiver, tidied);
             self.tidied = Some(archiver.now().running);
         }
     }
 
+    /// Makes and stores a base if one is due, and returns `Some` if it has stored one. A base that
+    /// could not be stored is kept for the next call.
     fn base_if_due(
         &mut self,
         archiver: &Archiver<'_>,
@@ -101,16 +112,20 @@ impl Tidier {
         let Some((run, _)) = archiver.shared().turn.stored.clone() else { return Ok(None) };
         if self.newest.as_ref().is_none_or(|newest| newest.run != run) {
             let base = archiver.dest.contents(&run)?.base_snapshots.pop();
-            let about = base.as_ref().map_or(Ok(None), |base| About::read(archiver, &run, base))?;
-            self.know(archiver, Newest { run: run.clone(), base, about });
+            let about =
+                base.as_ref().map_or(Ok(None), |base| BaseNote::read(archiver, &run, base))?;
+            self.set_newest(archiver, NewestBase { run: run.clone(), base, about });
         }
-        if let Some(supplier) = self.supplier(archiver).filter(|_| self.unsent.is_none()) {
+
+        if let Some(source) = self.due_base_source(archiver).filter(|_| self.unsent.is_none()) {
             let previous = self.newest.as_ref().and_then(|newest| newest.base.as_ref());
-            let maker = Maker::new(archiver, &run, wait);
-            self.unsent = Some(maker.after(previous.filter(|_| supplier == Supplier::Archive))?);
+            let maker = BaseMaker::new(archiver, &run, wait);
+            self.unsent =
+                Some(maker.make_next(previous.filter(|_| source == BaseSource::Archive))?);
         }
         self.unsent.as_mut().map_or(Ok(()), |packed| packed.store(archiver))?;
-        let Some(Packed { run, base, about, .. }) = self.unsent.take() else { return Ok(None) };
+        let Some(PackedBase { run, base, about, .. }) = self.unsent.take() else { return Ok(None) };
+
         let (BaseSnapshot { index, revision, .. }, from_member) =
             (&base, base.origin != BaseSnapshotOrigin::Replayed);
         let from = if from_member {
@@ -121,47 +136,61 @@ impl Tidier {
         let text =
             format!("stored a base snapshot at revision {revision} (entry {index}) from {from}");
         archiver.report(Incident::Base { revision: *revision, from_member }, &text);
-        self.know(archiver, Newest { run, base: Some(base), about: Some(about) });
+        self.set_newest(archiver, NewestBase { run, base: Some(base), about: Some(about) });
         let turn = &mut archiver.shared().turn;
         (turn.entry_bytes, turn.needs_folder, self.has_damage) = (0, true, false);
         Ok(Some(()))
     }
 
-    fn know(&mut self, archiver: &Archiver<'_>, newest: Newest) {
+    /// Remembers the newest base, and shares its time with the other threads.
+    fn set_newest(&mut self, archiver: &Archiver<'_>, newest: NewestBase) {
         if let Some(base) = &newest.base {
-            archiver.shared().turn.based = Some((newest.run.path.clone(), base.time));
+            archiver.shared().turn.newest_base = Some((newest.run.path.clone(), base.time));
         }
         self.newest = Some(newest);
     }
 
-    /// Returns `None` unless a base is due. While the member, its WAL or the store fails, one would be made in vain.
-    fn supplier(&self, archiver: &Archiver<'_>) -> Option<Supplier> {
-        let (newest, present) = (self.newest.as_ref()?, About::present(archiver));
+    /// Returns where the next base comes from, or `None` unless one is due. While the member, its
+    /// WAL or the store fails, a base would be made in vain.
+    fn due_base_source(&self, archiver: &Archiver<'_>) -> Option<BaseSource> {
+        let (newest, current) = (self.newest.as_ref()?, BaseNote::current(archiver));
         let shared = archiver.shared();
         let turn = &shared.turn;
-        turn.proven.filter(|_| {
-            shared.current.is_some() && !turn.is_failing && turn.unfollowed.is_none()
+        turn.complete_until.filter(|_| {
+            shared.current.is_some() && !turn.is_store_failing && turn.unfollowed_since.is_none()
         })?;
         let since = SinceBase {
             last_index: turn.stored.as_ref()?.1.index,
             entry_bytes: turn.entry_bytes,
             has_damage: self.has_damage,
-            is_alike: newest.about.as_ref().is_some_and(|about| about.is_like(&present)),
+            has_same_settings: newest
+                .about
+                .as_ref()
+                .is_some_and(|about| about.has_same_settings(&current)),
         };
-        due::base(newest.base.as_ref(), since, archiver.now().wall, archiver.options.base_every)
+        due::next_base_source(
+            newest.base.as_ref(),
+            since,
+            archiver.now().wall,
+            archiver.options.base_every,
+        )
     }
 
+    /// Removes stray runs and expired files, updates the figures for the metrics, and merges
+    /// pieces.
     fn tidy(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
         // Removing comes first, because merging needs space.
         let mut catalog = archiver.dest.catalog()?;
-        let removed =
-            expire::strays(archiver, &catalog).and_then(|any| match archiver.options.keep {
-                Some(keep) => Ok(self.expirer.expire(archiver, &catalog, keep)? || any),
-                None => Ok(any),
-            });
+        let removed = expire::remove_stray_runs(archiver, &catalog).and_then(|has_removed| {
+            match archiver.options.keep {
+                Some(keep) => Ok(self.expirer.expire(archiver, &catalog, keep)? || has_removed),
+                None => Ok(has_removed),
+            }
+        });
         if !matches!(removed, Ok(false)) {
             catalog = archiver.dest.catalog()?;
         }
+
         let bases = || catalog.iter().flat_map(|(_, contents)| &contents.base_snapshots);
         {
             let mut shared = archiver.shared();
@@ -171,11 +200,13 @@ impl Tidier {
                 .filter(|base| base.origin == BaseSnapshotOrigin::SentAfterHashMismatch)
                 .count();
         }
+
         // If somebody has removed the base, the run needs a new one.
         self.newest.take_if(|newest| bases().all(|base| Some(base) != newest.base.as_ref()));
         self.merge_all(archiver, &catalog).and(removed.map(drop))
     }
 
+    /// Merges the pieces of every folder that is not finished, the newest first.
     fn merge_all(&mut self, archiver: &Archiver<'_>, catalog: &Catalog) -> Result<(), Error> {
         let folders = catalog.iter().flat_map(|(run, it)| {
             it.raft_index_before_each_wal_dir
@@ -185,21 +216,23 @@ impl Tidier {
         let folders = Vec::from_iter(folders);
         self.merged =
             folders.iter().filter_map(|folder| self.merged.remove_entry(folder)).collect();
-        let recent = std::mem::take(&mut archiver.shared().turn.recent);
+        let recent_pieces = std::mem::take(&mut archiver.shared().turn.recent_pieces);
+
         for folder in folders.iter().rev() {
             let Some(merged) = self.merged.get(folder).copied().unwrap_or(Some(0)) else {
                 continue;
             };
             // A new turn looks at every folder, and a base that cannot wait comes first.
-            if archiver.now().running >= self.next_base
-                && self.supplier(archiver) == Some(Supplier::Member)
+            if archiver.now().running >= self.next_base_attempt
+                && self.due_base_source(archiver) == Some(BaseSource::Member)
             {
                 break;
             }
-            // So each entry is stored three times: alone, with its minute, and with its finished folder.
+            // The open folder only merges its new pieces, and a finished one all of them. So each
+            // entry is stored three times: alone, with its minute, and with its finished folder.
             let is_open = Some(folder) == folders.last();
             let reached =
-                self.merge(archiver, folder, if is_open { merged } else { 0 }, &recent)?;
+                self.merge(archiver, folder, if is_open { merged } else { 0 }, &recent_pieces)?;
             self.merged.insert(folder.clone(), is_open.then_some(reached));
         }
         Ok(())
@@ -211,16 +244,16 @@ impl Tidier {
         archiver: &Archiver<'_>,
         folder: &Path,
         from: u64,
-        recent: &HashMap<PathBuf, Vec<u8>>,
+        recent_pieces: &HashMap<PathBuf, Vec<u8>>,
     ) -> Result<u64, Error> {
         archiver.go_on()?;
         let mut pieces = archiver.dest.pieces(folder)?;
         let groups = merge::groups(folder, pieces.clone(), from);
         let merges = Vec::from_iter(groups.iter().filter(|merge| merge.parts.len() > 1));
         for Merge { whole, parts } in &merges {
-            let read = parts.iter().map(|part| match recent.get(&part.path) {
+            let read = parts.iter().map(|part| match recent_pieces.get(&part.path) {
                 Some(bytes) => Ok(Some(bytes.clone())),
-                None => self.read(archiver, part),
+                None => self.read_piece(archiver, part),
             });
             if let Some(read) = read.collect::<Result<Option<Vec<_>>, _>>()? {
                 archiver.dest.put(&whole.path, &mut read.concat().as_slice())?;
@@ -229,9 +262,11 @@ impl Tidier {
         if !merges.is_empty() {
             pieces = archiver.dest.pieces(folder)?;
         }
+
+        // Remove the parts of each merged piece that reads back intact.
         let mut covered = Vec::new();
         for (whole, parts) in group_by_covering_file(pieces) {
-            if !parts.is_empty() && self.read(archiver, &whole)?.is_some() {
+            if !parts.is_empty() && self.read_piece(archiver, &whole)?.is_some() {
                 covered.extend(parts.into_iter().map(|part| part.path));
             }
         }
@@ -240,8 +275,9 @@ impl Tidier {
         Ok(groups.last().map_or(from, |merge| merge.whole.end.index))
     }
 
-    /// Returns `None` for a damaged piece, which stays as it is.
-    fn read(
+    /// Reads a piece. If it is damaged, this reports it, makes a base due, and returns `None`. The
+    /// piece stays as it is.
+    fn read_piece(
         &mut self,
         archiver: &Archiver<'_>,
         piece: &ArchivedLogFile,

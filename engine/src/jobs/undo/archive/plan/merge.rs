@@ -1,4 +1,4 @@
-//! Which pieces become one.
+//! Decides which pieces are merged into one.
 
 use std::path::Path;
 
@@ -14,7 +14,8 @@ pub struct Merge {
     pub parts: Vec<ArchivedLogFile>,
 }
 
-/// Groups the sorted `pieces` of `folder` that have entries after `from`. No group reaches over a missing piece.
+/// Groups the sorted `pieces` of `folder` that have entries after `from`. No group reaches over a
+/// missing piece.
 pub fn groups(folder: &Path, pieces: Vec<ArchivedLogFile>, from: u64) -> Vec<Merge> {
     let mut groups: Vec<Merge> = Vec::new();
     let parts = group_by_covering_file(pieces).into_iter().map(|(piece, _)| piece);

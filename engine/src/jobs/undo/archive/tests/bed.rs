@@ -23,7 +23,7 @@ use crate::{
         dest::Dest,
         shared::Archiver,
         ship::Shipper,
-        stale::Lookout,
+        stale::StaleWalDetector,
         tidy::Tidier,
         turns::{self, Candidate},
         watch,
@@ -189,7 +189,7 @@ struct Process<'p> {
     node: &'p Node,
     archiver: Archiver<'p>,
     candidate: Candidate,
-    lookout: Lookout,
+    lookout: StaleWalDetector,
     turn: Option<(RefCell<Shipper>, Tidier)>,
 }
 
@@ -197,7 +197,7 @@ impl Process<'_> {
     /// One step of each thread. They try again after errors.
     fn step(&mut self) -> Result<(), Error> {
         let archiver = &self.archiver;
-        let _ = (archiver.dest.keep(), watch::ask(archiver));
+        let _ = (archiver.dest.keep_lock_alive(), watch::ask(archiver));
         self.lookout.step(archiver)?;
         let Some((shipper, tidier)) = &mut self.turn else {
             self.turn = self.candidate.step(archiver)?.map(|it| (it.into(), Tidier::new()));
@@ -213,8 +213,11 @@ impl Process<'_> {
         let _ = shipper.get_mut().step(archiver);
         tidier.step(archiver, &|| {
             self.node.client.world().now_ms += SECOND;
-            let _ =
-                (archiver.dest.keep(), watch::ask(archiver), shipper.borrow_mut().step(archiver));
+            let _ = (
+                archiver.dest.keep_lock_alive(),
+                watch::ask(archiver),
+                shipper.borrow_mut().step(archiver),
+            );
         });
         Ok(())
     }
@@ -278,7 +281,7 @@ impl<'b> Bed<'b> {
             node,
             archiver,
             candidate: Candidate::new(),
-            lookout: Lookout::default(),
+            lookout: StaleWalDetector::default(),
             turn: None,
         });
     }
@@ -324,8 +327,10 @@ impl<'b> Bed<'b> {
         let (site, since) = (self.site, self.site.now());
         let is_settled = |process: &Process<'_>| {
             let (turn, waited) = (&process.archiver.shared().turn, duration(site.now() - since));
-            turn.proven.is_some_and(|proven| process.node.now().since(proven) < waited)
-                && turn.stored.as_ref().map(|it| &it.0.path) == turn.based.as_ref().map(|it| &it.0)
+            turn.complete_until
+                .is_some_and(|complete_until| process.node.now().since(complete_until) < waited)
+                && turn.stored.as_ref().map(|it| &it.0.path)
+                    == turn.newest_base.as_ref().map(|it| &it.0)
         };
         for _ in 0..100 {
             self.tick(7 * SECOND);
