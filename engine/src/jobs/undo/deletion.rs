@@ -1,4 +1,5 @@
-//! Finds the entry of a member's WAL that deleted a key. The WAL reaches further back than the history.
+//! Finds the entry of a member's WAL that deleted a key. The WAL reaches further back than the
+//! history.
 
 use std::{collections::HashSet, path::Path};
 
@@ -21,13 +22,15 @@ use crate::{
 pub struct Deletion {
     /// Raft index of the entry.
     pub index: u64,
-    /// When it was written.
+    /// When the entry was written.
     pub written: Bounds,
     /// The prefix that the entry deleted, or else the keys that were asked for.
     pub keys: Which,
-    /// Whether the WAL has all entries since the first, and so gives the exact state before this one.
+    /// Whether the WAL has all entries since the first, and so gives the exact state before this
+    /// one.
     pub is_replayable: bool,
-    /// Whether the files prove that the entry deleted one of the keys. Otherwise etcd may have refused it, or found no such key.
+    /// Whether the files prove that the entry deleted one of the keys. Otherwise etcd may have
+    /// refused it, or found no such key.
     pub is_proven: bool,
     /// Whether the WAL still has the value of a deleted key.
     pub has_values: bool,
@@ -47,11 +50,14 @@ pub struct DeletionRun {
     pub keys: u64,
     /// How many of these keys have no value in the WAL.
     pub keys_without_value: u64,
-    /// Number of other keys below the prefix that earlier entries deleted, and that are still absent.
+    /// Number of other keys below the prefix that earlier entries deleted, and that are still
+    /// absent.
     pub earlier_keys: u64,
 }
 
 impl DeletionRun {
+    /// Describes the deletions below `prefix` from the last put below it up to the entry
+    /// `last_index`.
     fn ending_at(last_index: u64, prefix: &[u8], wal: &WalChanges<'_>) -> Self {
         let is_put = |write: &Write<'_>| {
             write.kind == WriteKind::Put
@@ -105,7 +111,7 @@ pub fn deletion(
         Options { depth: Depth::Small, ..reading.with_needed_content(NeededContent::Records) };
     let found = ask(path, &reading.without_hash_check(), progress, |input| {
         let Some(report) = input.wal_replay() else { return Ok(None) };
-        if !wal_names(input, which) {
+        if !wal_mentions_keys(input, which) {
             return Ok(None);
         }
 
@@ -118,11 +124,13 @@ pub fn deletion(
         let Some((index, deleted)) = last else {
             return Ok(possible_deletion(&wal, which, report.applied_to()));
         };
+
         let key = deleted.key;
         let request =
             wal.requests().rfind(|it| it.index == index && it.outcome != Outcome::Overruled);
         let mut writes = request.iter().flat_map(|request| &request.writes);
-        let range = writes.find(|it| key.starts_with(it.key) && is_prefix(it.key, it.range_end));
+        let range =
+            writes.find(|it| key.starts_with(it.key) && is_prefix_range(it.key, it.range_end));
         let run = match which {
             Which::Prefix(prefix) => Some(DeletionRun::ending_at(index, prefix, &wal)),
             Which::Key(_) => None,
@@ -150,12 +158,12 @@ pub fn deletion(
 /// Finds the last request that may have deleted keys which are older than the WAL.
 fn possible_deletion(wal: &WalChanges<'_>, which: &Which, last_index: u64) -> Option<Deletion> {
     let may_delete = |write: &Write<'_>| {
-        let is_open = match write.kind {
+        let is_uncertain = match write.kind {
             WriteKind::Delete => write.effect == EffectOnKeys::Unknown,
             WriteKind::DeleteRange => write.may_remove_others,
             WriteKind::Put | WriteKind::RevokeLease => false,
         };
-        is_open && overlaps(which, write.key, write.range_end)
+        is_uncertain && overlaps(which, write.key, write.range_end)
     };
     let request = wal.requests().rfind(|request| {
         request.index <= last_index
@@ -175,8 +183,9 @@ fn possible_deletion(wal: &WalChanges<'_>, which: &Which, last_index: u64) -> Op
     })
 }
 
-/// Whether a request writes one of the keys. This is much faster than inferring what it did.
-fn wal_names(input: &Opened, which: &Which) -> bool {
+/// Returns whether any request in the WAL writes one of the keys. This is much faster than
+/// inferring the outcomes of the requests.
+fn wal_mentions_keys(input: &Opened, which: &Which) -> bool {
     let Some(files) = input.as_originally_opened().raft_files() else { return false };
     files.as_log().entries.par_iter().any(|logged| {
         let mut writes = operations(&logged.entry).into_iter();
@@ -184,13 +193,16 @@ fn wal_names(input: &Opened, which: &Which) -> bool {
     })
 }
 
+/// Returns whether the range from `key` to `range_end` has one of the keys that `which` selects.
 fn overlaps(which: &Which, key: &[u8], range_end: &[u8]) -> bool {
     let (Which::Key(first) | Which::Prefix(first)) = which;
     which.has(key) || Interval::new(key, range_end).contains(first)
 }
 
-fn is_prefix(key: &[u8], end: &[u8]) -> bool {
-    key.split_last().zip(end.split_last()).is_some_and(|((last, own), (next, other))| {
-        own == other && last.checked_add(1) == Some(*next)
+/// Returns whether `end` is `key` with its last byte incremented, which is how etcd's clients
+/// request a prefix.
+fn is_prefix_range(key: &[u8], end: &[u8]) -> bool {
+    key.split_last().zip(end.split_last()).is_some_and(|((last, key_head), (next, end_head))| {
+        key_head == end_head && last.checked_add(1) == Some(*next)
     })
 }

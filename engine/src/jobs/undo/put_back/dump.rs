@@ -16,7 +16,7 @@ use crate::{
     jobs::{Answered, Topic, reading::input::archive_error_at},
 };
 
-/// Both programs omit the fields that are zero or empty.
+/// The JSON of a range response. Both programs omit the fields that are zero or empty.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Dump {
@@ -28,6 +28,7 @@ struct Dump {
     input_findings: Vec<Value>,
 }
 
+/// An item of `kvs`, with its key and value in base64.
 #[derive(Deserialize)]
 struct DumpedKey {
     key: String,
@@ -36,14 +37,14 @@ struct DumpedKey {
     lease: Value,
 }
 
-/// Whether the file at `path` is JSON text, which may be compressed or encrypted.
+/// Returns whether the file at `path` is JSON text, which may be compressed or encrypted.
 pub fn is_dump(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> bool {
     archive::is_file(path)
         && unpacking.unpacked_head(path, progress).is_some_and(|head| archive::is_json(&head))
 }
 
-/// Reads and checks the whole dump.
-pub(super) fn taken(
+/// Reads and checks the whole dump, and returns the selected keys.
+pub(super) fn take_from_dump(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -81,6 +82,7 @@ pub(super) fn taken(
 }
 
 impl Dump {
+    /// Parses a dump. The error is a message that says what is wrong, and how to get a usable dump.
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         const EXPECTED: &str = "Pass the unchanged output of `etcdctl get -w json`";
 
@@ -128,7 +130,8 @@ impl Dump {
         Ok(puts.into_values().collect())
     }
 
-    /// Says what the dump lacks, and repeats what was said about its own input.
+    /// Returns findings about what the dump lacks, and repeats those about the input from which it
+    /// was made.
     fn findings(&self) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.input_findings.iter().map(repeated_finding));
 
@@ -177,6 +180,7 @@ fn has_several_documents(text: &str) -> bool {
     documents.take(2).flatten().count() == 2
 }
 
+/// Converts a finding that the dump records about its own input.
 fn repeated_finding(json: &Value) -> Finding {
     let text = |field: &str| json[field].as_str().unwrap_or_default();
     let severity = if text("severity") == "damage" { Severity::Damage } else { Severity::Warning };
@@ -190,7 +194,8 @@ fn repeated_finding(json: &Value) -> Finding {
     )
 }
 
-/// etcd's JSON gateway quotes its numbers, and jq may give them an exponent.
+/// Reads an integer in any of its forms: etcd's JSON gateway quotes numbers, and jq may give them
+/// an exponent.
 fn integer(json: &Value) -> Option<i64> {
     let digits = match json {
         Value::String(text) => text.clone(),
@@ -200,12 +205,13 @@ fn integer(json: &Value) -> Option<i64> {
     digits.parse().ok()
 }
 
-/// A 64-bit float cannot hold every ID from this size on.
+/// Returns whether a lease ID is in the range where a 64-bit float cannot hold every integer.
 pub(super) fn is_too_large_for_float(lease: i64) -> bool {
     lease.unsigned_abs() >= 1 << f64::MANTISSA_DIGITS
 }
 
-/// jq 1.6 prints each number as a 64-bit float. Only about one in 1,000 of etcd's IDs survives that.
+/// Returns whether every large lease ID is the way a 64-bit float is printed. jq 1.6 prints all
+/// numbers like that, but only about one in 1,000 of etcd's IDs survives it unchanged.
 fn has_rounded_leases(puts: &[PutRequest]) -> bool {
     let mut large = puts.iter().map(|put| put.lease).filter(|id| is_too_large_for_float(*id));
     large.all(|id| (id as f64).to_string() == id.to_string())

@@ -17,8 +17,9 @@ use crate::{
 /// The last put of each key, or `None` if the key's state is uncertain.
 type LastPuts<'a> = BTreeMap<&'a [u8], Option<PutRequest>>;
 
-/// Returns `None` unless the caller asked for such a log alone.
-pub(super) fn taken(
+/// Returns the keys that the WAL itself has written. Returns `None` unless the caller asked for the
+/// WAL alone, and it cannot rebuild the db because it is purged or begins with a restore.
+pub(super) fn take_from_wal(
     input: &Input,
     options: &Options,
     progress: &dyn Progress,
@@ -30,6 +31,7 @@ pub(super) fn taken(
     let is_restored = input.wal().is_some_and(|wal| wal.restored.is_some());
     let is_wanted = options.reading.from_wal && options.revision == 0 && (is_purged || is_restored);
     let Some(files) = input.raft_files().filter(|_| is_wanted) else { return Ok(None) };
+
     let log = files.as_log();
     let to = options.reading.to.or(log.last_index()).unwrap_or_default();
     let entries = log.unbroken_to(if options.reading.commit == Commit::Known {
@@ -43,9 +45,10 @@ pub(super) fn taken(
             .hint(Hint::OtherEnd));
     }
 
-    // The db gives no key, but its records prove the outcomes of requests.
-    let whole = member::Options { from_wal: false, to: None, ..options.reading.without_salvage() };
-    let with_db = Input::open(&input.located().path, &whole, progress)?;
+    // No key is taken from the db, but its records prove the outcomes of requests.
+    let db_options =
+        member::Options { from_wal: false, to: None, ..options.reading.without_salvage() };
+    let with_db = Input::open(&input.located().path, &db_options, progress)?;
     let wal = WalChanges::read_without_assumption(&with_db, progress)?;
 
     let mut keys = LastPuts::new();
@@ -64,6 +67,9 @@ pub(super) fn taken(
     Ok(Some(Taken { puts, uncertain, ..Taken::default() }))
 }
 
+/// Returns the effect of a write on its keys. An unknown effect counts as a change if the write has
+/// no condition, and it is either a deletion that was applied or the caller accepts unproven
+/// writes.
 fn effect_of(request: &Request<'_>, write: &Write<'_>, options: &Options) -> EffectOnKeys {
     let is_on_failure = write.branch == Some(Branch::Failure)
         || write.nested.is_some_and(|nested| nested.branch == Branch::Failure);
@@ -78,6 +84,7 @@ fn effect_of(request: &Request<'_>, write: &Write<'_>, options: &Options) -> Eff
     }
 }
 
+/// Applies a write to `keys`. If its effect is unknown, the keys that it touches become uncertain.
 fn apply<'a>(keys: &mut LastPuts<'a>, write: &Write<'a>, effect: EffectOnKeys) {
     match (write.kind, effect) {
         // The server is asked later whether a lease still exists.

@@ -1,7 +1,7 @@
 //! Writes keys from any input into a running etcd. The caller talks to the server.
 //!
-//! [`take`] reads and verifies the input. [`Taken::put_back`] then writes each key under a compare, and never deletes one, so it
-//! can be repeated at any point.
+//! [`take`] reads and verifies the input. [`Taken::put_back`] then writes each key in a transaction
+//! that compares its mod revision. It never deletes a key, so it can be repeated at any point.
 
 mod dump;
 mod logged;
@@ -36,19 +36,21 @@ use crate::{
 pub trait Target {
     /// Calls `KV.Txn`.
     fn txn(&self, request: &TxnRequest) -> io::Result<TxnResponse>;
-    /// Whether the lease exists, and has not expired.
+    /// Returns whether the lease exists, and has not expired.
     fn has_lease(&self, id: i64) -> io::Result<bool>;
-    /// Calls `Maintenance.Status` on each known member, and returns the answers that came. Without any, the quota is not checked.
+    /// Calls `Maintenance.Status` on each known member, and returns the answers that came. Without
+    /// any, the quota is not checked.
     fn statuses(&self) -> io::Result<Vec<StatusResponse>> {
         Ok(Vec::new())
     }
 }
 
-/// Which keys go back, and how.
+/// Selects the keys to write, and how they are written.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// How the input is read. With `from_wal`, a log without its beginning gives the keys that it has written itself.
+    /// How the input is read. With `from_wal`, a log without its beginning gives the keys that it
+    /// has written itself.
     pub reading: member::Options,
     /// A key, or all keys with a prefix.
     pub which: Which,
@@ -56,28 +58,30 @@ pub struct Options {
     pub revision: i64,
     /// Whether to replace keys whose value or lease differs.
     pub overwrite: bool,
-    /// Whether a key whose lease has ended goes back without one.
+    /// Whether a key whose lease has ended is written without a lease.
     pub detach_leases: bool,
-    /// Whether a write without a condition counts although a log without its beginning does not prove that etcd accepted it.
+    /// Whether a write without a condition counts although a log without its beginning does not
+    /// prove that etcd accepted it.
     pub include_unproven: bool,
     /// Whether to accept a JSON dump in which no key has a value.
     pub allow_empty_values: bool,
     /// Whether to only read from the server.
     pub dry_run: bool,
-    /// The quota of a server that does not tell it. If it does, the smaller one counts.
+    /// The quota of a server that does not report it. If the server reports one, the smaller of the
+    /// two applies.
     pub quota_bytes: Option<u64>,
 }
 
-/// What became of a key.
+/// The result of putting one key back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Outcome {
-    /// It was absent.
+    /// The key was absent, and has been written.
     Created,
-    /// The server had another value or lease.
+    /// The server had another value or lease, which has been replaced.
     Replaced,
-    /// The server has it as the input does.
+    /// The server already has the same value and lease.
     Equal,
     /// The server has another value or lease, which stays.
     Kept,
@@ -91,28 +95,33 @@ pub enum Outcome {
     LeaseRounded,
 }
 
-/// A key, and what became of it.
+/// A key, and the result of putting it back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Done {
     /// The key.
     #[serde(flatten)]
     pub key: KeyName,
-    /// What became of it.
+    /// Whether the key was written, and if not, why.
     pub outcome: Outcome,
     /// Whether it was written without its lease.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
 }
 
-/// The keys of an input. They are in memory, so the input may be the data dir of the server that gets them.
+/// The keys of an input. They are in memory, so the input may be the data dir of the server that
+/// gets them.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Taken {
-    /// The revision that was read; `None` for a log without its beginning, or a dump without a header.
+    /// The revision that was read; `None` for a log without its beginning, or a dump without a
+    /// header.
     pub revision: Option<i64>,
     puts: Vec<PutRequest>,
+    /// The keys whose state the WAL does not prove.
     uncertain: Vec<Vec<u8>>,
+    /// Whether the input is a JSON dump whose large lease IDs look as if they were rounded to
+    /// floats.
     has_rounded_leases: bool,
 }
 
@@ -126,7 +135,7 @@ pub fn take(
     progress: &dyn Progress,
 ) -> Result<Answered<Taken>, Error> {
     if is_dump(path, &options.reading.unpacking, progress) {
-        return dump::taken(path, options, progress);
+        return dump::take_from_dump(path, options, progress);
     }
 
     let (reading, revision) = at::resolve(
@@ -140,12 +149,14 @@ pub fn take(
     let reading = options.reading.at_revision(require_non_negative_revision(options.revision)?);
     // A snapshot is verified below.
     ask(path, &reading.without_hash_check(), progress, |input: &Input| {
-        if let Some(taken) = logged::taken(input, options, progress)? {
+        if let Some(taken) = logged::take_from_wal(input, options, progress)? {
             return Ok(taken);
         }
+
         input.db()?;
         input.require_complete_and_consistent(&reading, progress)?;
         verified(input, &input.image(), scratch_for(input).as_ref(), progress)?;
+
         let view = input.view(Some(options.revision), progress)?;
         let (Which::Key(prefix) | Which::Prefix(prefix)) = &options.which;
         let mut puts = Vec::new();
@@ -164,41 +175,44 @@ pub fn take(
 }
 
 impl Taken {
-    /// Whether the input has none of the keys.
+    /// Returns whether the input has none of the keys.
     pub fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.uncertain.is_empty()
     }
 
-    /// Whether all of the keys would be skipped as [`Outcome::Uncertain`].
+    /// Returns whether all of the keys would be skipped as [`Outcome::Uncertain`].
     pub fn is_all_uncertain(&self) -> bool {
         self.puts.is_empty() && !self.uncertain.is_empty()
     }
 
-    /// A rounded ID may be that of another client's lease, so the server is never asked about it.
+    /// Returns whether a lease ID may have been rounded. It could then be that of another client's
+    /// lease, so the server is never asked about it.
     fn is_rounded(&self, lease: i64) -> bool {
         self.has_rounded_leases && dump::is_too_large_for_float(lease)
     }
 
-    /// The keys that hold objects of Kubernetes, with the object that each names. Written past the API server, they get no
-    /// admission and no allocated address, and the garbage collector may delete them again.
+    /// Returns the keys that hold Kubernetes objects, with the object that each names. Objects that
+    /// bypass the API server skip admission and the allocation of addresses, and the garbage
+    /// collector may delete them again.
     #[cfg(feature = "kube")]
     pub fn objects(
         &self,
     ) -> impl Iterator<Item = (&[u8], Option<crate::kubernetes::kube::ObjectKey<'_>>)> {
         use crate::kubernetes::kube::{Held, ObjectKey, PREFIX};
-        let held = self.puts.iter().filter_map(|put| match Held::of(&put.key, &put.value) {
+        let objects = self.puts.iter().filter_map(|put| match Held::of(&put.key, &put.value) {
             Held::Below(prefix) => Some((&*put.key, ObjectKey::parse(prefix, &put.key))),
             Held::Stray => Some((&*put.key, ObjectKey::parse(PREFIX, &put.key))),
             Held::Other => None,
         });
-        held.chain(
+        objects.chain(
             self.uncertain
                 .iter()
                 .filter_map(|key| Some((&**key, Some(ObjectKey::parse(PREFIX, key)?)))),
         )
     }
 
-    /// Guards the store of an API server. Call it before [`Taken::put_back`], which writes any key.
+    /// Refuses keys that belong to an API server. Call it before [`Taken::put_back`], which writes
+    /// any key.
     ///
     /// # Errors
     /// With [`Hint::ApiServer`](crate::Hint::ApiServer), if there are [`Taken::objects`].
@@ -221,11 +235,12 @@ impl Taken {
             .hint(Hint::ApiServer))
     }
 
-    /// Writes the keys to `target`, and tells `done` about each.
+    /// Writes the keys to `target`, and calls `done` for each.
     ///
     /// # Errors
-    /// If the server fails or refuses, or the work was interrupted. The keys that `done` got stay. With
-    /// [`Hint::Quota`](crate::Hint::Quota) and before any write, if the keys may pass the quota of a member.
+    /// If the server fails or refuses, or the work was interrupted. The keys that were reported to
+    /// `done` stay written. With [`Hint::Quota`](crate::Hint::Quota) and before any write, if the
+    /// keys may pass the quota of a member.
     pub fn put_back(
         &self,
         target: &dyn Target,
@@ -236,7 +251,8 @@ impl Taken {
         self.put_back_with_warning(target, options, progress, &mut |_| {}, done)
     }
 
-    /// Like [`Taken::put_back`]. Calls `warn` before the first write if the quota could not be checked.
+    /// Like [`Taken::put_back`]. Calls `warn` before the first write if the quota could not be
+    /// checked.
     ///
     /// # Errors
     /// As [`Taken::put_back`].
@@ -252,6 +268,6 @@ impl Taken {
         for key in &self.uncertain {
             done(Done { key: KeyName(key.clone()), outcome: Outcome::Uncertain, detached: false });
         }
-        write::all(self, target, options, progress, done)
+        write::write_keys(self, target, options, progress, done)
     }
 }
