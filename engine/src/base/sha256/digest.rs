@@ -11,17 +11,17 @@ use super::Sha256Hasher;
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// SHA-256 of `bytes`.
+    /// Computes the digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Digest {
         let mut hashed = Sha256Hasher::default();
         hashed.add(bytes);
         hashed.digest()
     }
 
-    /// SHA-256 of all that `reader` gives.
+    /// Computes the digest of everything that `reader` returns.
     ///
     /// # Errors
-    /// Those of the reader.
+    /// If the reader fails.
     pub fn of_reader(reader: impl io::Read) -> io::Result<Digest> {
         let mut hashed = Sha256Hasher::default();
         io::copy(&mut io::BufReader::with_capacity(256 << 10, reader), &mut hashed)?;
@@ -31,11 +31,11 @@ impl Digest {
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
-/// As text: hex digits.
+/// Serialises the digest as hexadecimal text.
 impl Serialize for Digest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)

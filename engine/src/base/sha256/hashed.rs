@@ -1,4 +1,4 @@
-//! The SHA-256 of one stream.
+//! Computes the SHA-256 checksum of one stream.
 
 use std::io;
 
@@ -6,15 +6,15 @@ use rayon::prelude::*;
 
 use super::{
     BLOCK_BYTES, Digest, PrehashedSpans, SPAN_BYTES, Sha256IntermediateStates, State,
-    constants::INITIAL, states::to_bytes, way::Ways,
+    constants::INITIAL, kernel::Kernels, states::to_bytes,
 };
 
 /// The vector code takes this many bytes at once, and is slow on fewer.
 const GROUP_BYTES: usize = 8 * BLOCK_BYTES;
-/// So many bytes fill the widest vectors with spans.
+/// The size of one parallel task. It has one span for each lane of the widest vectors.
 const TASK_BYTES: usize = 16 * SPAN_BYTES;
 
-/// The SHA-256 of the beginning of a file, which can be continued.
+/// Hashes a file from its beginning, and records the state after each span.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sha256Hasher {
     /// The state before `pending`.
@@ -37,8 +37,9 @@ impl Default for Sha256Hasher {
 }
 
 impl Sha256Hasher {
+    /// Hashes the next `bytes` of the file. It stops at the end of each span to record the state.
     pub fn add(&mut self, mut bytes: &[u8]) {
-        let stream = Ways::fastest().stream.run;
+        let stream = Kernels::fastest().stream.run;
         while !bytes.is_empty() {
             let taken;
             if self.pending.is_empty() && bytes.len() >= GROUP_BYTES {
@@ -65,8 +66,9 @@ impl Sha256Hasher {
         (self.len_bytes % SPAN_BYTES as u64) as usize
     }
 
-    /// Takes over the work of a `chain` that begins at this place with this very state. Returns the number of its bytes, or 0 for
-    /// any other chain. This comparison is why no hint can change a digest.
+    /// Skips the spans of `chain` if it begins at the current offset and with the current state.
+    /// Returns the number of skipped bytes, or 0 for any other chain. Because of this comparison, a
+    /// wrong hint cannot change a digest.
     #[must_use]
     pub fn follow(&mut self, chain: &PrehashedSpans) -> usize {
         let begins_here = (chain.offset, chain.start) == (self.len_bytes, self.state);
@@ -102,22 +104,24 @@ impl Sha256Hasher {
         self.len_bytes
     }
 
-    /// The true state after each whole span.
+    /// Returns the state after each whole span. Unlike hints, these states are known to be correct.
     pub fn states(&self) -> &Sha256IntermediateStates {
         &self.states
     }
 
+    /// Returns the digest of the bytes so far. It pads a copy, so more bytes can still be added.
     pub fn digest(&self) -> Digest {
         let bits = self.len_bytes.wrapping_mul(8).to_be_bytes();
         let mut padded = [&self.pending[..], &[0x80]].concat();
         padded.resize((padded.len() + bits.len()).next_multiple_of(BLOCK_BYTES) - bits.len(), 0);
         padded.extend(bits);
         let mut state = self.state;
-        (Ways::fastest().stream.run)(&mut state, padded.as_chunks().0);
+        (Kernels::fastest().stream.run)(&mut state, padded.as_chunks().0);
         Digest(to_bytes(&state))
     }
 
-    /// Adds its own digest, with which a snapshot ends. Returns that digest, and the one of the whole file.
+    /// Adds the digest of the bytes so far, which is the trailer of a snapshot. Returns that
+    /// trailer, and the digest of the whole file.
     pub fn append_own_digest(&mut self) -> (Digest, Digest) {
         let trailer = self.digest();
         self.add(&trailer.0);

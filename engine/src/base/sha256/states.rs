@@ -1,14 +1,16 @@
-//! Hashes spans before their turn, from the states that a writer has kept.
+//! Hashes spans out of order, starting from the intermediate states that a writer has stored.
 
 use std::{array::from_fn, fmt};
 
-use super::{SPAN_BYTES, Span, State, constants::INITIAL, way::Ways};
+use super::{SPAN_BYTES, Span, State, constants::INITIAL, kernel::Kernels};
 
-/// The state after each whole span of a file. Those from a file are only hints.
+/// The state after each whole span of a file. States that were read from a file are only *hints*,
+/// because the file may be damaged.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Sha256IntermediateStates(pub(super) Vec<State>);
 
-/// Adjacent spans that were hashed: if the state at `offset` is `start`, they end in `ends`.
+/// A *chain* of adjacent spans that were hashed in advance. If the state at `offset` is `start`,
+/// then the states after the spans are `ends`.
 #[derive(Debug, Default)]
 pub(crate) struct PrehashedSpans {
     pub(super) offset: u64,
@@ -35,8 +37,9 @@ impl Sha256IntermediateStates {
         self.0.is_empty()
     }
 
-    /// Hashes the whole spans of `bytes`, which lie at `offset` in the file. The chain breaks off after the first span that does not
-    /// end where the next one begins. It is empty without hints, and if no span begins at `offset`.
+    /// Hashes the whole spans of `bytes`, which lie at `offset` in the file. The chain breaks off
+    /// after the first span that does not end where the next one begins. It is empty without hints,
+    /// and if no span begins at `offset`.
     pub fn chain(&self, offset: u64, bytes: &[u8]) -> PrehashedSpans {
         let first = usize::try_from(offset / SPAN_BYTES as u64).unwrap_or(usize::MAX);
         let spans: &[Span] = bytes.as_chunks().0.as_chunks().0;
@@ -46,7 +49,7 @@ impl Sha256IntermediateStates {
         let starts: Vec<State> =
             [&INITIAL].into_iter().chain(&self.0).skip(first).take(spans.len()).copied().collect();
         let mut ends = starts.clone();
-        (Ways::fastest().spans.run)(&mut ends, &spans[..starts.len()]);
+        (Kernels::fastest().spans.run)(&mut ends, &spans[..starts.len()]);
         let links = ends.iter().zip(&starts[1..]).take_while(|(end, next)| end == next).count();
         ends.truncate(links + 1);
         PrehashedSpans { offset, start: starts[0], ends }

@@ -4,7 +4,7 @@ use fastrand::Rng;
 use sha2::{Digest as _, Sha256, block_api::compress256};
 
 use super::{
-    way::{Ways, available},
+    kernel::{Kernels, available},
     *,
 };
 use crate::sweep::sampled;
@@ -23,30 +23,30 @@ fn hashed(bytes: &[u8], hints: &Sha256IntermediateStates) -> Sha256Hasher {
 }
 
 #[test]
-fn each_way_continues_any_state_as_sha2_does() {
+fn each_kernel_continues_any_state_as_sha2_does() {
     let mut rng = Rng::with_seed(1);
     let bytes = noise(&mut rng, 34 * SPAN_BYTES);
     let (streams, lanes) = available();
-    for way in streams {
+    for kernel in streams {
         for len in (0..40).chain((0..40).map(|_| rng.usize(..3000))).collect::<Vec<_>>() {
             let blocks = &bytes[rng.usize(..999)..].as_chunks().0[..len];
             let [mut ours, mut theirs] = [[(); 8].map(|()| rng.u32(..)); 2];
             let (before, after) = blocks.split_at(rng.usize(..=len));
-            (way.run)(&mut ours, before);
-            (way.run)(&mut ours, after);
+            (kernel.run)(&mut ours, before);
+            (kernel.run)(&mut ours, after);
             compress256(&mut theirs, blocks);
-            assert_eq!(ours, theirs, "{} on {len} blocks", way.name);
+            assert_eq!(ours, theirs, "{} on {len} blocks", kernel.name);
         }
     }
-    for way in lanes.into_iter().chain([Ways::library().spans]) {
+    for kernel in lanes.into_iter().chain([Kernels::library().spans]) {
         for len in [0, 1, 2, 3, 4, 5, 8, 9, 15, 16, 17, 33] {
             let spans: &[Span] = &bytes[rng.usize(..999)..].as_chunks().0.as_chunks().0[..len];
             let starts = Vec::from_iter((0..len).map(|_| [(); 8].map(|()| rng.u32(..))));
             let mut ends = starts.clone();
-            (way.run)(&mut ends, spans);
+            (kernel.run)(&mut ends, spans);
             for ((mut state, span), end) in starts.into_iter().zip(spans).zip(ends) {
                 compress256(&mut state, span);
-                assert_eq!(end, state, "{} on {len} spans", way.name);
+                assert_eq!(end, state, "{} on {len} spans", kernel.name);
             }
         }
     }
@@ -112,15 +112,15 @@ fn no_hint_changes_a_digest() {
 
 #[test]
 fn instructions_can_be_switched_off() {
-    let Ways { stream, spans } = Ways::library();
+    let Kernels { stream, spans } = Kernels::library();
     let chosen = |off| {
-        let streams = ["sha", "avx512", "avx2"].map(|name| way::Way { name, ..stream });
-        let lanes = ["avx512", "sha", "avx2"].map(|name| way::Way { name, ..spans });
-        let ways = Ways::choose((streams.into(), lanes.into()), off);
-        [ways.stream.name, ways.spans.name]
+        let streams = ["sha", "avx2"].map(|name| kernel::Kernel { name, ..stream });
+        let lanes = ["avx512", "sha", "avx2"].map(|name| kernel::Kernel { name, ..spans });
+        let kernels = Kernels::choose((streams.into(), lanes.into()), off);
+        [kernels.stream.name, kernels.spans.name]
     };
     assert_eq!(chosen(""), ["sha", "avx512"]);
-    assert_eq!(chosen("sha"), ["avx512"; 2]);
+    assert_eq!(chosen("sha"), ["avx2", "avx512"]);
     assert_eq!(chosen("AVX512, sha"), ["avx2"; 2]);
     assert_eq!(chosen("sha,avx512,avx2"), [stream.name; 2]);
 }
@@ -129,11 +129,11 @@ fn instructions_can_be_switched_off() {
 #[test]
 fn every_set_of_instructions_that_the_processor_has_is_offered() {
     let has = [
-        ("sha", is_x86_feature_detected!("sha")),
         ("avx512", is_x86_feature_detected!("avx512bw") && is_x86_feature_detected!("avx512vl")),
+        ("sha", is_x86_feature_detected!("sha")),
         ("avx2", is_x86_feature_detected!("avx2") && is_x86_feature_detected!("bmi2")),
         ("ssse3", is_x86_feature_detected!("ssse3")),
     ];
     let wanted = Vec::from_iter(has.iter().filter(|(_, has)| *has).map(|(name, _)| *name));
-    assert_eq!(Vec::from_iter(available().0.iter().map(|way| way.name)), wanted);
+    assert_eq!(Vec::from_iter(available().1.iter().map(|kernel| kernel.name)), wanted);
 }

@@ -1,4 +1,4 @@
-//! Eight lanes.
+//! The operations on the eight lanes of AVX2.
 
 use std::{
     arch::x86_64::{
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::base::sha256::{BLOCK_BYTES, Block, SPAN_BLOCKS, Span, State, constants::ROUND};
 
-pub(super) const LANES: usize = 8;
+const LANES: usize = 8;
 
 kernels!("avx2");
 stream!("avx2,bmi1,bmi2");

@@ -1,14 +1,16 @@
 //! SHA-256 with one block in each lane of a vector.
 
-/// Repeats the body for each value. An index then is a constant, so an array of vectors can stay in registers.
+/// Repeats the body for each value. An index then is a constant, so an array of vectors can stay in
+/// registers.
 macro_rules! unrolled {
     ($index:ident in [$($value:literal)*] $body:block) => { $({ let $index: usize = $value; $body })* };
 }
 
-/// Defines the kernels for one width of vectors. It is a macro because the methods of a trait cannot enable instructions in safe code.
+/// Defines the kernels for one width of vectors. It is a macro because the methods of a trait
+/// cannot enable instructions in safe code.
 ///
-/// The module supplies `Vector`, `LANES`, and the operations on them. The compiler fuses the shifts into rotations, and the logic into
-/// single instructions, where the processor has those.
+/// The module supplies `Vector`, `LANES`, and the operations on them. The compiler fuses the shifts
+/// into rotations, and the logic into single instructions, where the processor has those.
 macro_rules! kernels {
     ($features:literal) => {
         #[inline]
@@ -32,10 +34,11 @@ macro_rules! kernels {
             add(add(w16, sigma0), add(w7, sigma1))
         }
 
-        /// Fills `schedule` with the word that each round adds, including its constant. It does not depend on the state.
+        /// Fills `schedule` with the word that each round adds, including its constant. It does not
+        /// depend on the state.
         #[inline]
         #[target_feature(enable = $features)]
-        pub(super) fn fill_schedule(schedule: &mut [Vector; 64], blocks: &[Block; LANES]) {
+        fn fill_schedule(schedule: &mut [Vector; 64], blocks: &[Block; LANES]) {
             let quarters: &[[Quarter; 4]; LANES] = cast_ref(blocks);
             let mut w = [splat(0); 16];
             unrolled!(quarter in [0 1 2 3] {
@@ -94,7 +97,8 @@ macro_rules! kernels {
     };
 }
 
-/// Defines `stream` for a module with the [`kernels`] and `rotations`. The schedules run in lanes, and the rounds in ordinary registers.
+/// Defines `stream` for a module with the [`kernels`] and `rotations`. The schedules run in lanes,
+/// and the rounds in ordinary registers.
 macro_rules! stream {
     ($features:literal) => {
         /// Continues `state` with the `blocks`.

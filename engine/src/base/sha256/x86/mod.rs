@@ -1,4 +1,5 @@
-//! The vector code for x86-64. It is safe Rust: the crate `multiversion` checks the processor before it calls a function.
+//! The vector code for x86-64. It is safe Rust: the crate `multiversion` checks the processor
+//! before it calls a function.
 
 mod avx2;
 mod avx512;
@@ -12,7 +13,7 @@ use sha2::block_api::compress256;
 
 use super::{
     Block, Span, State,
-    way::{Spans, Stream, Way, Ways, has_sha, one_by_one},
+    kernel::{Kernel, Kernels, SpanKernel, StreamKernel, has_sha, one_by_one},
 };
 
 /// Four words of a block.
@@ -21,50 +22,45 @@ type Quarter = [u8; 16];
 /// The shuffle that reads four big-endian words.
 const BYTE_SWAP: Quarter = [3, 2, 1, 0, 7, 6, 5, 4, 11, 10, 9, 8, 15, 14, 13, 12];
 
-/// In a debug build, `u32::rotate_right` calls an unoptimised copy in some dependency, which makes the hash five times as slow.
+/// In a debug build, `u32::rotate_right` calls an unoptimised copy in some dependency, which makes
+/// the hash five times as slow.
 #[inline(always)]
 fn rotated(word: u32, bits: u32) -> u32 {
     let (low, high) = (word >> bits, word << (32 - bits));
     low | high
 }
 
-/// The code of a module, if the processor has its instructions.
-macro_rules! ways {
-    ($module:ident, $target:tt) => {{
+/// Returns the kernel `$function` of `$module`, if the processor has the instructions `$target`.
+/// `multiversion` needs a `$fallback` for other processors, which is never called.
+macro_rules! kernel {
+    ($module:ident::$function:ident($states:ty, $input:ty), $target:tt, $fallback:ident) => {{
         #[multiversion(targets($target))]
         fn is_available() -> bool {
             match_target! { $target => true, _ => false, }
         }
         #[multiversion(targets($target))]
-        fn stream(state: &mut State, blocks: &[Block]) {
-            match_target! { $target => $module::stream(state, blocks), _ => compress256(state, blocks), }
+        fn run(states: &mut $states, input: &$input) {
+            match_target! { $target => $module::$function(states, input), _ => $fallback(states, input), }
         }
-        #[multiversion(targets($target))]
-        fn spans(states: &mut [State], spans: &[Span]) {
-            match_target! { $target => $module::spans(states, spans), _ => one_by_one(states, spans), }
-        }
-        let name = stringify!($module);
-        is_available().then_some(Ways { stream: Way { name, run: stream }, spans: Way { name, run: spans } })
+        let run: fn(&mut $states, &$input) = run;
+        is_available().then_some(Kernel { name: stringify!($module), run })
     }};
 }
 
-/// The SHA instructions, if the processor has them: the crate `sha2` for one stream, and our own code for pairs of spans.
-fn sha_instructions() -> Option<Ways> {
-    #[multiversion(targets("x86_64+sha+ssse3"))]
-    fn spans(states: &mut [State], spans: &[Span]) {
-        match_target! { "x86_64+sha+ssse3" => sha::spans(states, spans), _ => one_by_one(states, spans), }
-    }
-    let library = Ways::library();
-    has_sha().then_some(Ways { spans: Way { run: spans, ..library.spans }, ..library })
-}
-
-/// The ways of this processor, the fastest first.
-pub(super) fn available() -> (Vec<Stream>, Vec<Spans>) {
-    let (sha, avx512) = (sha_instructions(), ways!(avx512, "x86_64+avx512f+avx512bw+avx512vl"));
-    let (avx2, ssse3) = (ways!(avx2, "x86_64+avx2+bmi1+bmi2"), ways!(ssse3, "x86_64+ssse3"));
-    // For spans, the sixteen lanes of AVX-512 are faster than the SHA instructions, and the eight of AVX2 are slower.
-    (
-        [sha, avx512, avx2, ssse3].iter().flatten().map(|it| it.stream).collect(),
-        [avx512, sha, avx2, ssse3].iter().flatten().map(|it| it.spans).collect(),
-    )
+/// Returns the kernels that this processor can run, with the fastest first.
+pub(super) fn available() -> (Vec<StreamKernel>, Vec<SpanKernel>) {
+    let streams = [
+        has_sha().then_some(Kernels::library().stream),
+        kernel!(avx2::stream(State, [Block]), "x86_64+avx2+bmi1+bmi2", compress256),
+        kernel!(ssse3::stream(State, [Block]), "x86_64+ssse3", compress256),
+    ];
+    // The sixteen lanes of AVX-512 are faster than the SHA instructions, and the eight of AVX2 are
+    // slower.
+    let spans = [
+        kernel!(avx512::spans([State], [Span]), "x86_64+avx512f+avx512bw+avx512vl", one_by_one),
+        kernel!(sha::spans([State], [Span]), "x86_64+sha+ssse3", one_by_one),
+        kernel!(avx2::spans([State], [Span]), "x86_64+avx2+bmi1+bmi2", one_by_one),
+        kernel!(ssse3::spans([State], [Span]), "x86_64+ssse3", one_by_one),
+    ];
+    (streams.into_iter().flatten().collect(), spans.into_iter().flatten().collect())
 }

@@ -1,6 +1,7 @@
 //! Hashes two spans at once with the SHA instructions.
 //!
-//! Within one span, each instruction waits for the result of the one before it. The instructions of a second span fill these pauses.
+//! Within one span, each instruction waits for the result of the one before it. The instructions of
+//! a second span fill these pauses.
 
 use std::arch::x86_64::{
     __m128i as Vector, _mm_add_epi32 as add, _mm_alignr_epi8, _mm_sha256msg1_epu32,
@@ -10,7 +11,7 @@ use std::arch::x86_64::{
 use bytemuck::{must_cast as cast, must_cast_ref as cast_ref};
 
 use super::{BYTE_SWAP, Quarter, lanes::unrolled};
-use crate::base::sha256::{Span, State, constants::ROUND, way::one_by_one};
+use crate::base::sha256::{Span, State, constants::ROUND, kernel::one_by_one};
 
 /// The constants of the 64 rounds, in groups of four.
 const ROUND_GROUPS: [Vector; 16] = cast(ROUND);
@@ -72,7 +73,8 @@ fn hash_pair(states: &mut [State; 2], [first, second]: &[Span; 2]) {
     *states = sums.map(PackedState::to_state);
 }
 
-/// The four words of the message schedule for `group`, from the four groups before it in the ring `schedule`.
+/// The four words of the message schedule for `group`, from the four groups before it in the ring
+/// `schedule`.
 #[inline]
 #[target_feature(enable = "sha,ssse3")]
 fn next_words(schedule: &[Vector; 4], group: usize) -> Vector {
@@ -82,12 +84,14 @@ fn next_words(schedule: &[Vector; 4], group: usize) -> Vector {
     _mm_sha256msg2_epu32(add(_mm_sha256msg1_epu32(oldest, older), seven_words_back), newest)
 }
 
-/// Runs four rounds with these `words`, which include their constants. One instruction runs two rounds, with the two lower words.
+/// Runs four rounds with these `words`, which include their constants. One instruction runs two
+/// rounds, with the two lower words.
 #[inline]
 #[target_feature(enable = "sha,ssse3")]
 fn four_rounds(state: &mut PackedState, words: Vector) {
     let upper_words = _mm_shuffle_epi32::<0b1110>(words);
-    // After two rounds, the old `abef` is the new `cdgh`. So the halves swap their roles, and then swap them back.
+    // After two rounds, the old `abef` is the new `cdgh`. So the halves swap their roles, and then
+    // swap them back.
     state.cdgh = _mm_sha256rnds2_epu32(state.cdgh, state.abef, words);
     state.abef = _mm_sha256rnds2_epu32(state.abef, state.cdgh, upper_words);
 }

@@ -1,4 +1,5 @@
-//! Four lanes, for old processors and for virtual machines that hide AVX2.
+//! The operations on the four lanes of SSSE3, for old processors and for virtual machines that hide
+//! AVX2.
 
 use std::{
     arch::x86_64::{
