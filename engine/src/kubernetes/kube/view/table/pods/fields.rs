@@ -18,8 +18,8 @@ pub(in crate::kubernetes::kube::view::table) struct Pod<'a> {
     pub(super) phase: &'a str,
     pub(super) reason: &'a str,
     pub(super) conditions: Vec<Condition<'a>>,
-    pub(super) statuses: Vec<Status<'a>>,
-    pub(super) init_statuses: Vec<Status<'a>>,
+    pub(super) statuses: Vec<ContainerStatus<'a>>,
+    pub(super) init_statuses: Vec<ContainerStatus<'a>>,
     pub(super) nominated_node: &'a str,
     /// The first address.
     pub(super) ip: &'a str,
@@ -41,27 +41,27 @@ pub(super) struct Condition<'a> {
 
 /// The status of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Status<'a> {
+pub(super) struct ContainerStatus<'a> {
     pub(super) name: &'a str,
     pub(super) is_ready: bool,
     pub(super) is_started: bool,
     pub(super) restarts: i64,
-    pub(super) state: State<'a>,
+    pub(super) state: ContainerState<'a>,
     /// When the previous container ended.
     pub(super) last_end: Stamp,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct State<'a> {
+pub(super) struct ContainerState<'a> {
     /// The reason why the container waits.
-    pub(super) waiting: &'a str,
+    pub(super) waiting_reason: &'a str,
     pub(super) is_running: bool,
-    pub(super) end: Option<End<'a>>,
+    pub(super) termination: Option<Termination<'a>>,
 }
 
-/// The end of a container.
+/// How and when a container has terminated.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct End<'a> {
+pub(super) struct Termination<'a> {
     pub(super) reason: &'a str,
     pub(super) exit_code: i64,
     pub(super) signal: i64,

@@ -5,10 +5,10 @@ use serde_json::Value;
 use super::{
     super::super::{age::Stamp, lookup::Lookup},
     Pod,
-    fields::{Condition, End, InitContainer, State, Status},
+    fields::{Condition, ContainerState, ContainerStatus, InitContainer, Termination},
 };
 
-/// The fields that [`Pod::of`] reads, and labels. They are a tenth of most pods.
+/// The fields that [`Pod::from_json`] reads, and labels. They are a tenth of most pods.
 pub(in crate::kubernetes::kube::view::table) const FIELDS: [&str; 22] = [
     "metadata.name",
     "metadata.namespace",
@@ -36,69 +36,75 @@ pub(in crate::kubernetes::kube::view::table) const FIELDS: [&str; 22] = [
 
 impl<'a> Pod<'a> {
     /// Reads a pod. Fields of another type count as absent.
-    pub(super) fn of(pod: &'a Value) -> Self {
+    pub(super) fn from_json(pod: &'a Value) -> Self {
         let list = |path: &str| pod.items(path).iter();
-        let statuses = |path: &str| list(path).map(Status::of).collect();
+        let statuses = |path: &str| list(path).map(ContainerStatus::from_json).collect();
         Self {
             name: pod.text("metadata.name"),
             namespace: pod.text("metadata.namespace"),
             created: Stamp::parse(pod.text("metadata.creationTimestamp")),
             is_deleted: pod.has("metadata.deletionTimestamp"),
             containers: pod.count("spec.containers"),
-            init_containers: list("spec.initContainers").map(InitContainer::of).collect(),
+            init_containers: list("spec.initContainers").map(InitContainer::from_json).collect(),
             node: pod.text("spec.nodeName"),
             readiness_gates: list("spec.readinessGates")
-                .map(|one| one.text("conditionType"))
+                .map(|gate| gate.text("conditionType"))
                 .collect(),
             phase: pod.text("status.phase"),
             reason: pod.text("status.reason"),
-            conditions: list("status.conditions").map(Condition::of).collect(),
+            conditions: list("status.conditions").map(Condition::from_json).collect(),
             statuses: statuses("status.containerStatuses"),
             init_statuses: statuses("status.initContainerStatuses"),
             nominated_node: pod.text("status.nominatedNodeName"),
-            ip: list("status.podIPs").next().map_or("", |one| one.text("ip")),
+            ip: list("status.podIPs").next().map_or("", |entry| entry.text("ip")),
         }
     }
 }
 
 impl<'a> InitContainer<'a> {
-    fn of(container: &'a Value) -> Self {
+    fn from_json(container: &'a Value) -> Self {
         let is_sidecar = container.text("restartPolicy") == "Always";
         Self { name: container.text("name"), is_sidecar }
     }
 }
 
 impl<'a> Condition<'a> {
-    fn of(one: &'a Value) -> Self {
-        Self { kind: one.text("type"), status: one.text("status"), reason: one.text("reason") }
+    fn from_json(condition: &'a Value) -> Self {
+        Self {
+            kind: condition.text("type"),
+            status: condition.text("status"),
+            reason: condition.text("reason"),
+        }
     }
 }
 
-impl<'a> Status<'a> {
-    fn of(container: &'a Value) -> Self {
-        let state = |path| State::of(container.at(path));
+impl<'a> ContainerStatus<'a> {
+    fn from_json(container: &'a Value) -> Self {
+        let state = |path| ContainerState::from_json(container.at(path));
         Self {
             name: container.text("name"),
             is_ready: container.is_true("ready"),
             is_started: container.is_true("started"),
             restarts: container.int("restartCount"),
             state: state("state"),
-            last_end: state("lastState").end.map_or(Stamp::Unset, |end| end.finished),
+            last_end: state("lastState")
+                .termination
+                .map_or(Stamp::Unset, |termination| termination.finished),
         }
     }
 }
 
-impl<'a> State<'a> {
-    fn of(state: &'a Value) -> Self {
-        let end = Some(state.at("terminated")).filter(|end| !end.is_null());
+impl<'a> ContainerState<'a> {
+    fn from_json(state: &'a Value) -> Self {
+        let termination = Some(state.at("terminated")).filter(|termination| !termination.is_null());
         Self {
-            waiting: state.text("waiting.reason"),
+            waiting_reason: state.text("waiting.reason"),
             is_running: state.has("running"),
-            end: end.map(|end| End {
-                reason: end.text("reason"),
-                exit_code: end.int("exitCode"),
-                signal: end.int("signal"),
-                finished: Stamp::parse(end.text("finishedAt")),
+            termination: termination.map(|termination| Termination {
+                reason: termination.text("reason"),
+                exit_code: termination.int("exitCode"),
+                signal: termination.int("signal"),
+                finished: Stamp::parse(termination.text("finishedAt")),
             }),
         }
     }

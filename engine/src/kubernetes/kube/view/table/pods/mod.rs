@@ -1,7 +1,9 @@
-//! The row of a pod.
+//! Formats the table row of a pod.
 //!
-//! [`Pod`] has the fields that a row needs. `json` reads them from JSON. `stored` reads them directly from a pod in
-//! protobuf, which is several times faster: large clusters have hundreds of thousands of pods. `row` formats the cells.
+//! [`Pod`] has the fields that a row needs, and `row` formats the cells. `json` reads the fields
+//! from JSON, and `stored` reads them directly from protobuf. Large clusters have hundreds of
+//! thousands of pods, and with `stored`, `kube get pods -A` takes 0.37 times as long as with the
+//! general decoder. `benches/scripts.md` has the method.
 
 mod fields;
 mod json;
@@ -21,5 +23,5 @@ use serde_json::Value;
 
 /// Returns the cells of a pod in JSON.
 pub(super) fn pod(pod: &Value, now: Now) -> Vec<String> {
-    Pod::of(pod).cells(now).map(Cow::into_owned).to_vec()
+    Pod::from_json(pod).cells(now).map(Cow::into_owned).to_vec()
 }

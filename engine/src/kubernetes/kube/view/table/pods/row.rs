@@ -1,22 +1,23 @@
-//! Formats the row of a pod. The status combines the pod's phase, its conditions and the state of each container, in the
-//! same order as `printPod` of Kubernetes 1.36.
+//! Formats the row of a pod. The status combines the pod's phase, its conditions and the state of
+//! each container, in the same order as `printPod` of Kubernetes 1.36.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
 use super::{
     super::super::age::{Now, Stamp},
     Pod,
-    fields::{End, Status},
+    fields::{ContainerStatus, Termination},
 };
 use crate::base::collections::CollectTree;
 
 const NONE: &str = "<none>";
 
 impl<'a> Pod<'a> {
-    /// Returns the cells: Name, Ready, Status, Restarts, Age, IP, Node, Nominated Node, Readiness Gates.
+    /// Returns the cells: Name, Ready, Status, Restarts, Age, IP, Node, Nominated Node, Readiness
+    /// Gates.
     pub(in crate::kubernetes::kube::view::table) fn cells(&self, now: Now) -> [Cow<'a, str>; 9] {
-        let found = Containers::of(self);
-        let restarts: Cow<'a, str> = match found.restarts {
+        let summary = ContainerSummary::of(self);
+        let restarts: Cow<'a, str> = match summary.restarts {
             Restarts { count: 0, .. } => "0".into(),
             Restarts { count, last: Stamp::Unset } => count.to_string().into(),
             Restarts { count, last } => {
@@ -26,22 +27,23 @@ impl<'a> Pod<'a> {
         let or_none = |text: &'a str| Cow::Borrowed(if text.is_empty() { NONE } else { text });
         [
             self.name.into(),
-            fraction(found.ready, found.total),
-            self.shown_status(found.reason),
+            fraction(summary.ready, summary.total),
+            self.shown_status(summary.reason),
             restarts,
             now.of(self.created).into(),
             or_none(self.ip),
             or_none(self.node),
             or_none(self.nominated_node),
-            self.open_gates(),
+            self.readiness_gates_cell(),
         ]
     }
 
     /// Returns the status of the pod itself, without its containers.
     fn own_status(&self) -> &'a str {
         let mut conditions = self.conditions.iter();
-        let is_gated =
-            conditions.any(|one| one.kind == "PodScheduled" && one.reason == "SchedulingGated");
+        let is_gated = conditions.any(|condition| {
+            condition.kind == "PodScheduled" && condition.reason == "SchedulingGated"
+        });
         match self.reason {
             _ if is_gated => "SchedulingGated",
             "" => self.phase,
@@ -61,19 +63,23 @@ impl<'a> Pod<'a> {
     }
 
     /// Returns whether a condition is true.
-    fn is(&self, kind: &str) -> bool {
-        let condition = self.conditions.iter().find(|one| one.kind == kind);
+    fn has_condition(&self, kind: &str) -> bool {
+        let condition = self.conditions.iter().find(|condition| condition.kind == kind);
         condition.is_some_and(|condition| condition.status == "True")
     }
 
-    /// Returns the number of readiness gates whose condition is true, and of all.
-    fn open_gates(&self) -> Cow<'a, str> {
+    /// Formats how many of the readiness gates have a true condition, such as `1/2`.
+    fn readiness_gates_cell(&self) -> Cow<'a, str> {
         if self.readiness_gates.is_empty() {
             return NONE.into();
         }
         // The first condition of a type wins.
-        let conditions: BTreeMap<&str, &str> =
-            self.conditions.iter().rev().map(|one| (one.kind, one.status)).collect_map();
+        let conditions: BTreeMap<&str, &str> = self
+            .conditions
+            .iter()
+            .rev()
+            .map(|condition| (condition.kind, condition.status))
+            .collect_map();
         let open =
             self.readiness_gates.iter().filter(|gate| conditions.get(*gate) == Some(&"True"));
         fraction(open.count(), self.readiness_gates.len())
@@ -96,7 +102,7 @@ fn fraction(part: usize, all: usize) -> Cow<'static, str> {
 }
 
 /// The combined state of a pod's containers.
-struct Containers<'a> {
+struct ContainerSummary<'a> {
     total: usize,
     ready: usize,
     restarts: Restarts,
@@ -112,56 +118,59 @@ struct Restarts {
 }
 
 impl Restarts {
-    fn add(&mut self, container: &Status<'_>) {
+    fn add(&mut self, container: &ContainerStatus<'_>) {
         self.count = self.count.saturating_add(container.restarts);
         self.last = self.last.max(container.last_end);
     }
 }
 
-impl<'a> Containers<'a> {
+impl<'a> ContainerSummary<'a> {
+    /// Combines the states of the containers. The main containers count only once the pod is
+    /// initialised, and then the restarts of init containers other than sidecars are left out.
     fn of(pod: &Pod<'a>) -> Self {
-        let sidecars = pod.init_containers.iter().filter(|one| one.is_sidecar);
-        let mut found = Self {
+        let sidecars = pod.init_containers.iter().filter(|init| init.is_sidecar);
+        let mut summary = Self {
             total: pod.containers + sidecars.count(),
             ready: 0,
             restarts: Restarts::default(),
             reason: pod.own_status().into(),
         };
-        let mut of_sidecars = Restarts::default();
-        let is_initializing =
-            !pod.init_statuses.is_empty() && found.initialize(pod, &mut of_sidecars);
-        if !is_initializing || pod.is("Initialized") {
-            found.restarts = of_sidecars;
-            found.run(pod);
+        let mut sidecar_restarts = Restarts::default();
+        let is_initializing = !pod.init_statuses.is_empty()
+            && summary.add_init_containers(pod, &mut sidecar_restarts);
+        if !is_initializing || pod.has_condition("Initialized") {
+            summary.restarts = sidecar_restarts;
+            summary.add_containers(pod);
         }
-        found
+        summary
     }
 
-    /// Reads the init containers up to the first that has not finished. Returns whether there is one.
-    fn initialize(&mut self, pod: &Pod<'a>, of_sidecars: &mut Restarts) -> bool {
+    /// Reads the init containers up to the first that has not finished. Returns whether there is
+    /// one.
+    fn add_init_containers(&mut self, pod: &Pod<'a>, sidecar_restarts: &mut Restarts) -> bool {
         let sidecars: BTreeMap<&str, bool> =
-            pod.init_containers.iter().map(|one| (one.name, one.is_sidecar)).collect_map();
-        for (at, container) in pod.init_statuses.iter().enumerate() {
-            let is_sidecar = sidecars.get(container.name).is_some_and(|is_one| *is_one);
+            pod.init_containers.iter().map(|init| (init.name, init.is_sidecar)).collect_map();
+        for (index, container) in pod.init_statuses.iter().enumerate() {
+            let is_sidecar = sidecars.get(container.name).is_some_and(|is_sidecar| *is_sidecar);
             self.restarts.add(container);
             if is_sidecar {
-                of_sidecars.add(container);
+                sidecar_restarts.add(container);
             }
-            let ended = container.state.end;
-            if ended.is_some_and(|end| end.exit_code == 0) {
+            let ended = container.state.termination;
+            if ended.is_some_and(|ended| ended.exit_code == 0) {
                 continue;
             }
             if is_sidecar && container.is_started {
                 self.ready += usize::from(container.is_ready);
                 continue;
             }
-            let waiting = container.state.waiting;
+            let waiting = container.state.waiting_reason;
             self.reason = if let Some(ended) = ended {
-                format!("Init:{}", end(&ended)).into()
+                format!("Init:{}", termination_reason(&ended)).into()
             } else if !waiting.is_empty() && waiting != "PodInitializing" {
                 format!("Init:{waiting}").into()
             } else {
-                format!("Init:{at}/{}", pod.init_containers.len()).into()
+                format!("Init:{index}/{}", pod.init_containers.len()).into()
             };
             return true;
         }
@@ -169,15 +178,15 @@ impl<'a> Containers<'a> {
     }
 
     /// Reads the containers in reverse order, so that the reason of the first one wins.
-    fn run(&mut self, pod: &Pod<'a>) {
+    fn add_containers(&mut self, pod: &Pod<'a>) {
         let (mut is_running, mut failure) = (false, None);
         for container in pod.statuses.iter().rev() {
             self.restarts.add(container);
             let state = &container.state;
-            if !state.waiting.is_empty() {
-                self.reason = state.waiting.into();
-            } else if let Some(ended) = &state.end {
-                self.reason = end(ended);
+            if !state.waiting_reason.is_empty() {
+                self.reason = state.waiting_reason.into();
+            } else if let Some(ended) = &state.termination {
+                self.reason = termination_reason(ended);
                 if ended.exit_code != 0 {
                     failure = Some(self.reason.clone());
                 }
@@ -187,7 +196,7 @@ impl<'a> Containers<'a> {
             }
         }
         if self.reason == "Completed" {
-            if is_running && pod.is("Ready") {
+            if is_running && pod.has_condition("Ready") {
                 self.reason = "Running".into();
             } else if let Some(failure) = failure {
                 self.reason = failure;
@@ -199,7 +208,7 @@ impl<'a> Containers<'a> {
 }
 
 /// Formats the reason why a container ended.
-fn end<'a>(ended: &End<'a>) -> Cow<'a, str> {
+fn termination_reason<'a>(ended: &Termination<'a>) -> Cow<'a, str> {
     match (ended.reason, ended.signal) {
         ("", 0) => format!("ExitCode:{}", ended.exit_code).into(),
         ("", signal) => format!("Signal:{signal}").into(),

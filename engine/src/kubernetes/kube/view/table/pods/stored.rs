@@ -1,17 +1,19 @@
 //! Reads the fields of a pod from protobuf, without decoding the others.
 //!
-//! The numbers of the fields are those of `types.txt`. Anything unusual, such as a field that is stored twice, is left to
-//! the decoder for JSON, which knows how to show it. So both always give the same row.
+//! The numbers of the fields are those of `types.txt`. Anything unusual, such as a field that is
+//! stored twice, is left to the decoder for JSON, which knows how to show it. So both always give
+//! the same row.
 
 use super::{
     super::super::age::Stamp,
     Pod,
-    fields::{Condition, End, InitContainer, State, Status},
+    fields::{Condition, ContainerState, ContainerStatus, InitContainer, Termination},
     usual::{MAGIC, each},
 };
 
 impl<'a> Pod<'a> {
-    /// Reads a stored value. Returns `None` if it is not a pod in protobuf, or has anything unusual.
+    /// Reads a stored value. Returns `None` if it is not a pod in protobuf, or has anything
+    /// unusual.
     pub(in crate::kubernetes::kube::view::table) fn stored(value: &'a [u8]) -> Option<Self> {
         // Most pods have five conditions.
         let mut pod = Self { conditions: Vec::with_capacity(8), ..Self::default() };
@@ -43,6 +45,7 @@ impl<'a> Pod<'a> {
         is_pod.then_some(pod)
     }
 
+    /// Reads `name`, `namespace`, `creationTimestamp` and `deletionTimestamp` from an `ObjectMeta`.
     fn metadata(&mut self, metadata: &'a [u8]) -> Option<()> {
         each!(metadata, 17, move |number, field| {
             match number {
@@ -59,6 +62,7 @@ impl<'a> Pod<'a> {
         })
     }
 
+    /// Reads the containers, the node and the readiness gates from a `PodSpec`.
     fn spec(&mut self, spec: &'a [u8]) -> Option<()> {
         each!(spec, 31, move |number, field| {
             match number {
@@ -75,14 +79,15 @@ impl<'a> Pod<'a> {
         })
     }
 
+    /// Reads the fields of a `PodStatus`. Of the pod's addresses, it keeps only the first.
     fn status(&mut self, status: &'a [u8]) -> Option<()> {
         each!(status, 18, move |number, field| {
             match number {
                 1 => self.phase = field.text()?,
                 2 => field.push(&mut self.conditions, Condition::read)?,
                 4 => self.reason = field.text()?,
-                8 => field.push(&mut self.statuses, Status::read)?,
-                10 => field.push(&mut self.init_statuses, Status::read)?,
+                8 => field.push(&mut self.statuses, ContainerStatus::read)?,
+                10 => field.push(&mut self.init_statuses, ContainerStatus::read)?,
                 11 => self.nominated_node = field.text()?,
                 12 if !field.is_repeated => first_text(&mut self.ip, field.message()?)?,
                 _ => {}
@@ -129,16 +134,17 @@ impl<'a> Condition<'a> {
     }
 }
 
-impl<'a> Status<'a> {
+impl<'a> ContainerStatus<'a> {
     fn read(&mut self, status: &'a [u8]) -> Option<()> {
         each!(status, 14, move |number, field| {
             match number {
                 1 => self.name = field.text()?,
                 2 => self.state.read(field.message()?)?,
                 3 => {
-                    let mut last = State::default();
+                    let mut last = ContainerState::default();
                     last.read(field.message()?)?;
-                    self.last_end = last.end.map_or(Stamp::Unset, |end| end.finished);
+                    self.last_end =
+                        last.termination.map_or(Stamp::Unset, |termination| termination.finished);
                 }
                 4 => self.is_ready = field.integer()? != 0,
                 5 => self.restarts = field.integer()?,
@@ -150,16 +156,16 @@ impl<'a> Status<'a> {
     }
 }
 
-impl<'a> State<'a> {
+impl<'a> ContainerState<'a> {
     fn read(&mut self, state: &'a [u8]) -> Option<()> {
         each!(state, 3, move |number, field| {
             match number {
-                1 => first_text(&mut self.waiting, field.message()?)?,
+                1 => first_text(&mut self.waiting_reason, field.message()?)?,
                 2 => {
                     field.message()?;
                     self.is_running = true;
                 }
-                3 => self.end.get_or_insert_default().read(field.message()?)?,
+                3 => self.termination.get_or_insert_default().read(field.message()?)?,
                 _ => {}
             }
             Some(())
@@ -167,9 +173,9 @@ impl<'a> State<'a> {
     }
 }
 
-impl<'a> End<'a> {
-    fn read(&mut self, end: &'a [u8]) -> Option<()> {
-        each!(end, 0, move |number, field| {
+impl<'a> Termination<'a> {
+    fn read(&mut self, termination: &'a [u8]) -> Option<()> {
+        each!(termination, 0, move |number, field| {
             match number {
                 1 => self.exit_code = field.integer()?,
                 2 => self.signal = field.integer()?,

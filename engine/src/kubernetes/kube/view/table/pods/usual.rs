@@ -1,7 +1,8 @@
 //! Reads protobuf messages as API servers write them: sorted fields, which are integers or bytes.
 //!
-//! A pod has some 170 fields to read or skip, so each instruction counts. Unlike `protobuf::Cursor`, these functions keep
-//! no offsets and give no reasons: they return `None` for anything unusual.
+//! A pod has some 170 fields to read or skip, so each instruction counts. Unlike
+//! `protobuf::Cursor`, these functions keep no offsets and give no reasons: they return `None` for
+//! anything unusual.
 
 use super::super::super::age::Stamp;
 use crate::{
@@ -34,17 +35,18 @@ pub(super) fn next<'a>(message: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
     Some((key >> 3, field))
 }
 
-/// Calls `take` with the number of each field in a message. Returns `None` if the message is damaged, its fields are not
-/// sorted, or `take` returns `None`.
+/// Calls `take` with the number of each field in a message. Returns `None` if the message is
+/// damaged, its fields are not sorted, or `take` returns `None`.
 ///
-/// Each number up to `LAST`, at most 31, gets its own copy of `take`, which must be inlined. Only the arm for that number
-/// remains of it, so the fields are read one after the other without a jump table. `LAST` does not change the result.
+/// Each number up to `LAST`, at most 31, gets its own copy of `take`, which must be inlined. Only
+/// the arm for that number remains of it, so the fields are read one after the other without a jump
+/// table. `LAST` does not change the result.
 #[inline(never)]
 pub(super) fn each_field<'a, const LAST: u64>(
     mut message: &'a [u8],
     mut take: impl FnMut(u64, Field<'a>) -> Option<()>,
 ) -> Option<()> {
-    let mut before = 0;
+    let mut previous_number = 0;
     macro_rules! expect {
         ($($number:literal)*) => {$(
             // As a constant, the condition keeps the unused copies away from the optimiser.
@@ -52,22 +54,24 @@ pub(super) fn each_field<'a, const LAST: u64>(
                 while let Some((key, rest)) = key_of($number, message) {
                     let field;
                     (field, message) = value(key.into(), rest)?;
-                    take($number, Field { is_repeated: $number == before, ..field })?;
-                    before = $number;
+                    take($number, Field { is_repeated: $number == previous_number, ..field })?;
+                    previous_number = $number;
                 }
             }
         )*};
     }
     expect!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
     while !message.is_empty() {
-        let (number, field) = next(&mut message).filter(|(number, _)| *number >= before)?;
-        take(number, Field { is_repeated: number == before, ..field })?;
-        before = number;
+        let (number, field) =
+            next(&mut message).filter(|(number, _)| *number >= previous_number)?;
+        take(number, Field { is_repeated: number == previous_number, ..field })?;
+        previous_number = number;
     }
     Some(())
 }
 
-/// Calls [`each_field`] with a message, the last number that it usually has, and a closure, which is inlined.
+/// Calls [`each_field`] with a message, the last number that it usually has, and a closure, which
+/// is inlined.
 macro_rules! each {
     ($message:expr, $last:literal, $($take:tt)*) => {
         super::usual::each_field::<$last>($message, #[cfg_attr(not(debug_assertions), inline(always))] $($take)*)
@@ -75,7 +79,8 @@ macro_rules! each {
 }
 pub(super) use each;
 
-/// Splits off the key of the first field if it has this number, which is below 32. Returns the key's first byte.
+/// Splits off the key of the first field if it has this number, which is below 32. Returns the
+/// key's first byte.
 #[inline(always)]
 fn key_of(number: u8, message: &[u8]) -> Option<(u8, &[u8])> {
     match (number, message) {
@@ -106,6 +111,7 @@ impl<'a> Field<'a> {
         self.bytes.filter(|_| !self.is_repeated)
     }
 
+    /// Returns the content of a string field, or `None` if it is repeated or not UTF-8.
     #[inline(always)]
     pub(super) fn text(self) -> Option<&'a str> {
         // Most texts of a status are one of these, and comparing is faster than validating.
@@ -133,6 +139,8 @@ impl<'a> Field<'a> {
         (self.bytes.is_none() && !self.is_repeated).then_some(self.integer.cast_signed())
     }
 
+    /// Reads a `metav1.Time`. Returns `None` for a time that the general decoder would show
+    /// differently.
     #[inline(always)]
     pub(super) fn stamp(self) -> Option<Stamp> {
         let mut stamp = Stamp::Unset;
