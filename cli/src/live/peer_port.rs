@@ -5,18 +5,15 @@
 
 use std::sync::Arc;
 
-use http_body_util::{BodyExt as _, Limited};
-use hyper::{Request, client::conn::http1};
-use hyper_util::rt::TokioIo;
+use hyper::Request;
 use serde::Deserialize;
-use tonic::body::Body;
 
 use super::{endpoint::Endpoint, trust::Trust};
+use crate::http1;
 
 /// The hint for errors about certificates. A peer port can have its own certificates, and
 /// [`explain`] cannot recognise it then.
 pub const PEER_PORT_HINT: &str = "if this endpoint is etcd's peer port, use the client URL instead";
-const MAX_BODY_BYTES: usize = 1 << 20;
 
 #[derive(Deserialize)]
 struct Member {
@@ -30,16 +27,13 @@ struct Member {
 /// [`Trust::secure`].
 pub async fn explain(endpoint: &Endpoint, tls: Option<(&Arc<Trust>, &str)>) -> Option<String> {
     let stream = Trust::secure(tls, "http/1.1", endpoint.dial().await.ok()?).await.ok()?;
-    let (mut requests, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
-    tokio::spawn(connection);
-    let request = Request::get("/members").header("host", "localhost").body(Body::empty()).ok()?;
-    let answer = requests.send_request(request).await.ok()?;
+    let request = Request::get("/members").header("host", "localhost").body(String::new()).ok()?;
+    let answer = http1::send(stream, request).await.ok()?;
     if !answer.status().is_success() || !answer.headers().contains_key("x-etcd-cluster-id") {
         return None;
     }
 
-    let body = Limited::new(answer.into_body(), MAX_BODY_BYTES).collect().await.ok()?.to_bytes();
-    let members: Vec<Member> = serde_json::from_slice(&body).ok()?;
+    let members: Vec<Member> = serde_json::from_str(answer.body()).ok()?;
     let is_endpoint =
         |url: &String| Endpoint::parse(url, false).is_ok_and(|it| it.address == endpoint.address);
     let this_member = members.iter().find(|member| member.peer_urls.iter().any(is_endpoint));

@@ -236,8 +236,9 @@ impl Dialer {
             let connector =
                 Trust::unverified(client.map(|it| it.0.clone())).connector("http/1.1")?;
             let stream = connector.connect("kubernetes".try_into()?, stream).await?;
-            http1::send(stream, Request::get(page).header("host", address).body(String::new())?)
-                .await
+            let request = Request::get(page).header("host", address).body(String::new())?;
+            let response = http1::send(stream, request).await?;
+            Ok((response.status().as_u16(), response.into_body()))
         })
     }
 

@@ -44,6 +44,6 @@ pub fn https_status(
         http1::send(stream, request).await
     };
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    let (status, _body) = runtime.block_on(async { timeout(TIMEOUT, exchange).await })??;
-    Ok(status)
+    let response = runtime.block_on(async { timeout(TIMEOUT, exchange).await })??;
+    Ok(response.status().as_u16())
 }
