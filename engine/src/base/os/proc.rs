@@ -100,18 +100,21 @@ pub fn mounts() -> Vec<MountInfo> {
 
 /// Parses the text of `/proc/self/mountinfo`, and skips invalid lines.
 pub(crate) fn parse_mounts(table: &str) -> Vec<MountInfo> {
-    // `procfs_core` leaves the kernel's escapes in a mount point.
-    const ESCAPES: [(&str, &str); 4] =
-        [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-
     let parse = |line: &str| {
         let mut mount = MountInfo::from_line(line).ok()?;
-        let escaped = mount.mount_point.to_str()?.to_owned();
-        let point = ESCAPES.iter().fold(escaped, |text, (from, to)| text.replace(from, to));
-        mount.mount_point = point.into();
+        // `procfs_core` leaves the kernel's escapes in a mount point.
+        mount.mount_point = unescape_mount_point(mount.mount_point.to_str()?);
         Some(mount)
     };
     table.lines().filter_map(parse).collect()
+}
+
+/// Decodes a mount point as the kernel's tables and `/etc/fstab` write it.
+pub(crate) fn unescape_mount_point(escaped: &str) -> PathBuf {
+    const ESCAPES: [(&str, &str); 4] =
+        [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+
+    ESCAPES.iter().fold(escaped.to_owned(), |text, (from, to)| text.replace(from, to)).into()
 }
 
 #[cfg(all(test, target_os = "linux"))]

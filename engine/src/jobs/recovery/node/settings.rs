@@ -1,6 +1,10 @@
 //! Derives a node from the flags of its etcd, and checks that its directories can be exchanged.
 
-use std::{fs, net::SocketAddr, path::Path};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
 use super::{Certificates, Kubelet, Node, Voter, processes};
 use crate::{
@@ -192,10 +196,6 @@ impl Node {
     /// If `/etc/fstab` has a mount for the data dir or the WAL dir that is not mounted.
     pub fn require_mounted(&self) -> Result<(), Error> {
         let fstab = edited::lossy_text(&fs::read("/etc/fstab").unwrap_or_default());
-        let lines = fstab
-            .lines()
-            .filter(|line| !line.trim_start().starts_with('#') && !line.contains("noauto"));
-        let mut points = lines.filter_map(|line| line.split_whitespace().nth(1)).map(Path::new);
         let holds_data =
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
 
@@ -204,16 +204,24 @@ impl Node {
         let is_mounted = |point: &Path| {
             is_mount_point(point) || mounts.iter().any(|mount| mount.mount_point == point)
         };
-        match points
+        match mount_points_at_boot(&fstab)
             .find(|point| point.parent().is_some() && holds_data(point) && !is_mounted(point))
         {
             Some(point) => Err(refused(
                 "/etc/fstab lists a disk for this directory, but the disk is not mounted",
             )
-            .at(point)),
+            .at(&point)),
             None => Ok(()),
         }
     }
+}
+
+/// Lists the mount points in the text of `/etc/fstab` that the system mounts when it boots.
+fn mount_points_at_boot(fstab: &str) -> impl Iterator<Item = PathBuf> {
+    let lines = fstab
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#') && !line.contains("noauto"));
+    lines.filter_map(|line| line.split_whitespace().nth(1)).map(proc::unescape_mount_point)
 }
 
 impl Certificates {
@@ -230,5 +238,16 @@ impl Certificates {
             clients: own.into_iter().flatten().collect(),
             needed: needed.into_iter().filter_map(|flag| launcher.file(flag)).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_point_in_fstab_may_contain_a_space() {
+        let fstab = "# a /b\n/dev/a /etcd\\040data ext4 defaults\n/dev/b /spare ext4 noauto\n";
+        assert_eq!(Vec::from_iter(mount_points_at_boot(fstab)), [Path::new("/etcd data")]);
     }
 }
