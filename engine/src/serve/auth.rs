@@ -1,4 +1,4 @@
-//! Users and roles. Passwords are never sent.
+//! Lists users and roles. Passwords are never sent.
 
 use super::{Error, Served};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Served {
-    /// Whether the store has authentication enabled.
+    /// Returns whether the store has authentication enabled.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
@@ -27,19 +27,19 @@ impl Served {
                 auth_revision: revision.unwrap_or_default(),
             })
         };
-        self.settled(read())
+        self.if_unchanged(read())
     }
 
-    /// The names of all users.
+    /// Returns the names of all users.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn users(&self) -> Result<AuthNamesResponse, Error> {
         let read = || Ok(auth::users(&self.store()?)?.records);
-        self.names(read().map(|users| users.into_iter().map(|user| user.name).collect()))
+        self.names_response(read().map(|users| users.into_iter().map(|user| user.name).collect()))
     }
 
-    /// The roles of a user.
+    /// Returns the roles of a user.
     ///
     /// # Errors
     /// If there is no such user, or if the file is damaged or has changed.
@@ -48,19 +48,19 @@ impl Served {
             let mut users = auth::users(&self.store()?)?.records.into_iter();
             users.find(|user| user.name == request.name.as_bytes()).ok_or(Error::NoUser)
         };
-        self.names(read().map(|user| user.roles))
+        self.names_response(read().map(|user| user.roles))
     }
 
-    /// The names of all roles.
+    /// Returns the names of all roles.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn roles(&self) -> Result<AuthNamesResponse, Error> {
         let read = || Ok(auth::roles(&self.store()?)?.records);
-        self.names(read().map(|roles| roles.into_iter().map(|role| role.name).collect()))
+        self.names_response(read().map(|roles| roles.into_iter().map(|role| role.name).collect()))
     }
 
-    /// The permissions of a role.
+    /// Returns the permissions of a role.
     ///
     /// # Errors
     /// If there is no such role, or if the file is damaged or has changed.
@@ -81,11 +81,14 @@ impl Served {
             };
             Ok(AuthRoleGetResponse { header: Some(self.header()), permissions })
         };
-        self.settled(read())
+        self.if_unchanged(read())
     }
 
-    fn names(&self, names: Result<Vec<Vec<u8>>, Error>) -> Result<AuthNamesResponse, Error> {
+    fn names_response(
+        &self,
+        names: Result<Vec<Vec<u8>>, Error>,
+    ) -> Result<AuthNamesResponse, Error> {
         let header = Some(self.header());
-        self.settled(names.map(|names| AuthNamesResponse { header, names }))
+        self.if_unchanged(names.map(|names| AuthNamesResponse { header, names }))
     }
 }

@@ -1,4 +1,4 @@
-//! What clients have written since the store was opened. It is only in memory.
+//! Keeps in memory what clients have written since the store was opened.
 
 use std::{
     collections::BTreeMap,
@@ -28,16 +28,17 @@ pub(super) struct Changes {
     /// The new versions of each key: indexes of `records`.
     keys: BTreeMap<Vec<u8>, Vec<usize>>,
     pub leases: Leases,
-    /// When each lease expires, if leases do.
+    /// The time at which each lease expires. It is `None` as long as leases do not expire.
     pub deadlines: Option<BTreeMap<i64, Instant>>,
     pub revision: i64,
     pub compact_revision: i64,
-    /// Raft index of the last request that changed something. A server would write an entry for each.
-    pub index: u64,
-    /// Raft index and compact revision of the file.
-    before: (u64, i64),
+    /// The raft index of the last request that changed something. A server would write an entry for
+    /// each.
+    pub raft_index: u64,
+    /// The raft index and the compact revision of the file.
+    initial: (u64, i64),
     /// The next lease id that the server chooses.
-    next_lease: i64,
+    next_lease_id: i64,
 }
 
 impl Changes {
@@ -47,7 +48,7 @@ impl Changes {
         versions: &Versions,
         member: MemberId,
     ) -> Result<Self, ReplayError> {
-        let index = MetaRecords::read(store)?.0.consistent_index.unwrap_or_default();
+        let raft_index = MetaRecords::read(store)?.0.consistent_index.unwrap_or_default();
         Ok(Self {
             records: Vec::new(),
             keys: BTreeMap::new(),
@@ -55,24 +56,24 @@ impl Changes {
             deadlines: None,
             revision: versions.revision(),
             compact_revision: versions.compact_revision(),
-            index,
-            before: (index, versions.compact_revision()),
-            next_lease: first_id(member),
+            raft_index,
+            initial: (raft_index, versions.compact_revision()),
+            next_lease_id: first_lease_id(member),
         })
     }
 
-    /// A lease id that does not exist yet.
-    pub fn new_lease(&mut self) -> i64 {
+    /// Chooses a positive lease id that is not in use.
+    pub fn new_lease_id(&mut self) -> i64 {
         loop {
-            let id = self.next_lease & i64::MAX;
-            self.next_lease = self.next_lease.wrapping_add(1);
+            let id = self.next_lease_id & i64::MAX;
+            self.next_lease_id = self.next_lease_id.wrapping_add(1);
             if id != 0 && !self.leases.contains(id) {
                 return id;
             }
         }
     }
 
-    /// Gives a lease this many `seconds` from now, if leases expire.
+    /// Sets the deadline of a lease to `seconds` from now, if leases expire.
     pub fn renew(&mut self, id: i64, seconds: i64) {
         let deadline =
             Instant::now().checked_add(Duration::from_secs(seconds.try_into().unwrap_or(0)));
@@ -98,7 +99,7 @@ impl Changes {
         self.revision = main;
     }
 
-    /// Removes the records after `revision`: those of a transaction that failed.
+    /// Removes the records after `revision`, which a failed transaction has added.
     pub fn undo(&mut self, revision: i64) {
         while self.records.last().is_some_and(|(key, _)| key.revision.main > revision) {
             let Some((_, record)) = self.records.pop() else { break };
@@ -119,9 +120,9 @@ impl Changes {
         records.iter().map(|(key, kv)| Record { key: *key, kv: kv.into() })
     }
 
-    /// The keys in `interval` that changed up to `revision`, in order, with their latest version. `None` means that the
-    /// key was deleted.
-    pub fn latest<'c>(
+    /// The keys in `interval` that changed up to `revision`, in order, with their latest version.
+    /// `None` means that the key was deleted.
+    pub fn changed_keys<'c>(
         &'c self,
         interval: Interval<'_>,
         revision: i64,
@@ -130,40 +131,42 @@ impl Changes {
         let keys = self.keys.range::<[u8], _>(from);
         let keys = keys.take_while(|(key, _)| interval.contains(key));
         let latest = |(key, versions): (&'c Vec<u8>, &Vec<usize>)| {
-            let records = versions.iter().rev().filter_map(|at| self.records.get(*at));
+            let records = versions.iter().rev().filter_map(|index| self.records.get(*index));
             let mut records = records.skip_while(|(key, _)| key.revision.main > revision);
-            let (record, kv) = records.next()?;
-            Some((key.as_slice(), (!record.tombstone).then(|| kv.into())))
+            let (record_key, kv) = records.next()?;
+            Some((key.as_slice(), (!record_key.tombstone).then(|| kv.into())))
         };
         keys.filter_map(latest).collect()
     }
 
-    /// The content that a server would have written to its db, or `None` if it is still that of the file.
-    pub fn content(&self) -> Option<DbContentChanges> {
-        let (index, compact_revision) = self.before;
-        if self.index == index {
+    /// Returns the changes that a server would have written to its db, or `None` if there are none.
+    pub fn db_changes(&self) -> Option<DbContentChanges> {
+        let (file_index, file_compact_revision) = self.initial;
+        if self.raft_index == file_index {
             return None;
         }
-        let mut meta = vec![(meta::CONSISTENT_INDEX, self.index.to_be_bytes().to_vec())];
-        if self.compact_revision != compact_revision {
+
+        let mut meta = vec![(meta::CONSISTENT_INDEX, self.raft_index.to_be_bytes().to_vec())];
+        if self.compact_revision != file_compact_revision {
             meta.push(compaction_meta_record(self.compact_revision));
         }
         let leases = self.leases.records();
-        let leases = leases.map(|all| all.map(|(id, lease)| (id.to_vec(), lease)).collect());
+        let leases =
+            leases.map(|records| records.map(|(id, lease)| (id.to_vec(), lease)).collect());
         let buckets = leases.map(|leases: Records| (bucket::LEASE, leases)).into_iter().collect();
-        let written =
+        let encode =
             |(key, kv): &(RecordKey, KeyValue)| Written { key: *key, value: kv.encode_to_vec() };
         Some(DbContentChanges {
             meta,
             buckets,
-            new_key_records: self.records.iter().map(written).collect(),
+            new_key_records: self.records.iter().map(encode).collect(),
         })
     }
 }
 
-/// The first lease id that a server chooses: two bytes of the member, five bytes of milliseconds since 1970, and a
-/// counter. Source: etcd `pkg/idutil/id.go`.
-fn first_id(member: MemberId) -> i64 {
+/// The first lease id that a server chooses: two bytes of the member, five bytes of milliseconds
+/// since 1970, and a counter. Source: etcd `pkg/idutil/id.go`.
+fn first_lease_id(member: MemberId) -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let milliseconds = now.as_millis() as u64 & 0xff_ffff_ffff;
     ((member.0 << 48) | (milliseconds << 8)).cast_signed()

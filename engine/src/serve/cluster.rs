@@ -1,4 +1,4 @@
-//! The members of the cluster.
+//! Lists the members of the cluster.
 
 use super::{Error, Served};
 use crate::{
@@ -7,18 +7,18 @@ use crate::{
 };
 
 impl Served {
-    /// The members that the database lists, ascending by id.
+    /// Returns the members that the database lists, in ascending order of their ids.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn members(&self) -> Result<MemberListResponse, Error> {
         let read = || Ok(members::members(&self.store()?)?.records);
-        let answer = read().map(|found| MemberListResponse {
+        let answer = read().map(|records| MemberListResponse {
             // etcd leaves out the revision here.
             header: Some(ResponseHeader { revision: 0, ..self.header() }),
-            members: found.into_iter().map(Member::from).collect(),
+            members: records.into_iter().map(Member::from).collect(),
         });
-        self.settled(answer)
+        self.if_unchanged(answer)
     }
 }
 

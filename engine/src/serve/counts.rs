@@ -9,7 +9,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// How many neighbouring places of the index share one count.
+/// How many neighbouring positions of the index share one count.
 const BLOCK_LEN: usize = 1024;
 /// The counts are kept for this many revisions. All pages of a list read the same one.
 const KEPT_REVISIONS: usize = 16;
@@ -19,7 +19,8 @@ const KEPT_REVISIONS: usize = 16;
 pub(super) struct KeyCounts(Mutex<VecDeque<(i64, Vec<Option<usize>>)>>);
 
 impl KeyCounts {
-    /// The number of keys at `places` that exist at `revision`. `count` counts them one by one.
+    /// Returns the number of keys at the index positions `places` that exist at `revision`. The
+    /// result of `count`, which counts keys one by one, is cached for each whole block.
     pub fn count(
         &self,
         revision: i64,
@@ -34,8 +35,8 @@ impl KeyCounts {
             + count(blocks.end * BLOCK_LEN..places.end);
 
         let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = recent.iter().position(|(known, _)| *known == revision);
-        let (_, mut counts) = known.and_then(|at| recent.remove(at)).unwrap_or_default();
+        let cached = recent.iter().position(|(counted_at, _)| *counted_at == revision);
+        let (_, mut counts) = cached.and_then(|index| recent.remove(index)).unwrap_or_default();
         counts.resize(counts.len().max(blocks.end), None);
         for block in blocks {
             let start = block * BLOCK_LEN;

@@ -1,4 +1,4 @@
-//! Why a request is refused.
+//! The errors that a request can return.
 
 use crate::{
     base::progress::Interrupted,
@@ -7,14 +7,15 @@ use crate::{
     keyspace::{mvcc, snapshot},
 };
 
-/// Why a request is refused. If etcd refuses it too, the text is etcd's.
+/// The reason why a request is refused. If etcd refuses it too, the message is etcd's.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The request has no key.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// An operation of a transaction is empty, or a put should keep the value or lease of a key that does not exist.
+    /// An operation of a transaction is empty, or a put should keep the value or lease of a key
+    /// that does not exist.
     #[error("etcdserver: key not found")]
     NoKey,
     /// A put has a value, but also asks to keep the old one.
@@ -74,10 +75,10 @@ pub enum Error {
     /// Users cannot sign in, because every client may send every request.
     #[error("etcdserver: authentication is not enabled")]
     AuthNotEnabled,
-    /// Users and roles should decide which requests are answered, but the store has authentication disabled.
+    /// Users and roles should be enforced, but the store has authentication disabled.
     #[error("authentication is disabled in this store, so its users and roles are not enforced")]
     NoUsers,
-    /// The request would write.
+    /// The request would write, but the store does not accept such a write.
     #[error("the store is served from a file and cannot be changed")]
     ReadOnly,
     /// A snapshot contains all revisions, but only earlier ones are served.

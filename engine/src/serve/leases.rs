@@ -1,4 +1,4 @@
-//! Leases. They only expire after [`Served::start_leases`].
+//! Grants, renews and revokes leases. They only expire after [`Served::start_leases`].
 //!
 //! Source: etcd `server/lease/lessor.go` and `server/etcdserver/api/v3rpc/lease.go`.
 
@@ -19,20 +19,21 @@ use crate::{
 };
 
 impl Served {
-    /// All leases, in the order in which they would expire.
+    /// Returns all leases, in the order in which they would expire.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
         self.read(|state| {
             let mut leases = state.all_leases()?;
-            leases.stable_sort_by_key(|lease| (state.remaining(lease), lease.id));
+            leases.stable_sort_by_key(|lease| (state.seconds_left(lease), lease.id));
             let leases = leases.iter().map(|lease| LeaseStatus { id: lease.id }).collect();
             Ok(LeaseLeasesResponse { header: Some(state.header()), leases })
         })
     }
 
-    /// The time that a lease has left, and its keys if they are asked for.
+    /// Returns the time that a lease has left, and its keys if they are asked for. As in etcd, an
+    /// unknown lease has a time of −1.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
@@ -49,11 +50,11 @@ impl Served {
             };
             let Some(lease) = state.lease(request.id)? else { return Ok(unknown) };
             let keys = if request.keys {
-                state.at(0)?.leased(|own| own == request.id)?
+                state.latest()?.leased_keys(|attached_to| attached_to == request.id)?
             } else {
                 Vec::new()
             };
-            let (ttl, granted_ttl) = (state.remaining(&lease), lease.ttl);
+            let (ttl, granted_ttl) = (state.seconds_left(&lease), lease.ttl);
             Ok(LeaseTimeToLiveResponse { ttl, granted_ttl, keys, ..unknown })
         })
     }
@@ -65,7 +66,7 @@ impl Served {
     pub fn grant(&self, request: &LeaseGrantRequest) -> Result<LeaseGrantResponse, Error> {
         self.transact(|transaction| {
             let changes = transaction.changes()?;
-            let id = if request.id == 0 { changes.new_lease() } else { request.id };
+            let id = if request.id == 0 { changes.new_lease_id() } else { request.id };
             changes.leases.grant(&LeaseGrantRequest { id, ..*request })?;
             let ttl = changes.leases.get(id).map_or(request.ttl, |lease| lease.ttl);
             changes.renew(id, ttl);
@@ -76,7 +77,8 @@ impl Served {
     /// Revokes a lease, and deletes its keys.
     ///
     /// # Errors
-    /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged or has changed.
+    /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged
+    /// or has changed.
     pub fn revoke(&self, request: &LeaseRevokeRequest) -> Result<HeaderResponse, Error> {
         self.transact(|transaction| {
             if transaction.state().leases()?.get(request.id).is_none() {
@@ -98,7 +100,7 @@ impl Served {
         self.transact(|transaction| {
             let (id, header) = (request.id, Some(transaction.state().header()));
             let lease = transaction.state().lease(id)?;
-            // A server writes no entry for this.
+            // A server writes no raft entry for a renewal, so this does not count as a write.
             if let (Some(lease), Some(changes)) = (lease, &mut transaction.changes) {
                 changes.renew(id, lease.ttl);
             }
@@ -106,8 +108,8 @@ impl Served {
         })
     }
 
-    /// Starts the time of all leases, as a server does when it becomes the leader. Call [`Served::expire_leases`]
-    /// regularly from then on.
+    /// Starts the countdown of all leases, as a server does when it becomes the leader. Call
+    /// [`Served::expire_leases`] regularly from then on.
     ///
     /// # Errors
     /// [`Error::ReadOnly`] if the store does not accept writes, and if the file has changed.
@@ -116,24 +118,26 @@ impl Served {
             let leases = transaction.state().all_leases()?;
             let changes = transaction.changes.as_mut().ok_or(Error::ReadOnly)?;
             changes.deadlines = Some(BTreeMap::new());
-            leases.iter().for_each(|lease| changes.renew(lease.id, at_start(lease)));
+            leases.iter().for_each(|lease| changes.renew(lease.id, initial_ttl(lease)));
             Ok(())
         })
     }
 
-    /// Revokes the leases whose time is over, each in a revision of its own.
+    /// Revokes the leases that have expired, each in a revision of its own.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn expire_leases(&self) -> Result<(), Error> {
-        let is_over = |state: State<'_>, id| state.time_left(id) == Some(Duration::ZERO);
-        let over: Vec<i64> = self.read(|state| {
+        let is_expired = |state: State<'_>, id| state.time_left(id) == Some(Duration::ZERO);
+        let expired: Vec<i64> = self.read(|state| {
             let ids = state.leases()?.iter().map(|lease| lease.id);
-            Ok(ids.filter(|id| is_over(state, *id)).collect())
+            Ok(ids.filter(|id| is_expired(state, *id)).collect())
         })?;
-        // A client may renew or revoke a lease in between.
-        over.into_iter().try_for_each(|id| {
-            self.transact(|one| if is_over(one.state(), id) { one.end_lease(id) } else { Ok(()) })
+        // Check each lease again, because a client may have renewed or revoked it in between.
+        expired.into_iter().try_for_each(|id| {
+            self.transact(|transaction| {
+                if is_expired(transaction.state(), id) { transaction.end_lease(id) } else { Ok(()) }
+            })
         })
     }
 }
@@ -141,7 +145,7 @@ impl Served {
 impl Transaction<'_> {
     /// Removes an existing lease, and deletes its keys.
     fn end_lease(&mut self, id: i64) -> Result<(), Error> {
-        let keys = self.state().at(0)?.leased(|own| own == id)?;
+        let keys = self.state().latest()?.leased_keys(|attached_to| attached_to == id)?;
         self.delete_each(keys)?;
         let changes = self.changes()?;
         if let Some(deadlines) = &mut changes.deadlines {
@@ -157,10 +161,11 @@ impl State<'_> {
     }
 
     /// The whole seconds that a lease has left.
-    fn remaining(&self, lease: &Lease) -> i64 {
-        self.time_left(lease.id).map_or(at_start(lease), |left| left.as_secs().cast_signed())
+    fn seconds_left(&self, lease: &Lease) -> i64 {
+        self.time_left(lease.id).map_or(initial_ttl(lease), |left| left.as_secs().cast_signed())
     }
 
+    /// Returns all leases. A store that does not accept writes reads them from the file each time.
     fn all_leases(&self) -> Result<Vec<Lease>, Error> {
         match self.leases() {
             Ok(leases) => Ok(leases.iter().copied().collect()),
@@ -176,7 +181,8 @@ impl State<'_> {
     }
 }
 
-/// The seconds that a server gives the lease when it starts.
-fn at_start(lease: &Lease) -> i64 {
+/// Returns the seconds that a server gives the lease when it starts: the remaining time from its
+/// last checkpoint, or else its full time to live.
+fn initial_ttl(lease: &Lease) -> i64 {
     if lease.remaining_ttl > 0 { lease.remaining_ttl } else { lease.ttl }
 }

@@ -1,10 +1,10 @@
-//! State, hashes, alarms and snapshots.
+//! Answers the maintenance requests: status, hashes, alarms and snapshots.
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go`.
 
 use std::{io::Write, path::Path};
 
-use super::{Error, Served, served::Whole};
+use super::{Error, Served, served::WholeDb};
 use crate::{
     base::large_file::ReadBack,
     base::progress::{Progress, Silent},
@@ -12,6 +12,7 @@ use crate::{
     formats::bolt::{Bucket, map::PageMap},
     formats::pb::{
         etcdserverpb::AlarmType,
+        requestpb::AlarmAction,
         rpcpb::{
             AlarmRequest, AlarmResponse, DowngradeInfo, HashKvRequest, HashKvResponse,
             HashResponse, StatusResponse,
@@ -23,8 +24,8 @@ use crate::{
     keyspace::status_hash::{Sum, bucket_sum},
 };
 
-/// The version of etcd whose API is served. Clients parse it to decide what they can ask for: an API server only asks
-/// for the progress of its watches from 3.4.31 and 3.5.13 on.
+/// The version of etcd whose API is served. Clients parse it to decide what they can ask for: an
+/// API server only asks for the progress of its watches from 3.4.31 and 3.5.13 on.
 pub const VERSION: &str = "3.6.0";
 /// etcd's default quota.
 const QUOTA_BYTES: i64 = 2 << 30;
@@ -32,42 +33,49 @@ const QUOTA_BYTES: i64 = 2 << 30;
 const NOT_HASHED: [&str; 3] = ["consistent_index", "term", "storageVersion"];
 
 impl Served {
-    /// The state of the member.
+    /// Returns the status of the member.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn status(&self) -> Result<StatusResponse, Error> {
-        let Some(outline) = self.opened.still_compressed_db() else {
-            return self.read_whole(|whole| {
+        let Some(compressed) = self.opened.still_compressed_db() else {
+            return self.read_whole_db(|whole| {
                 let sizes = [whole.store.db().size_bytes(), self.used_bytes(&whole)?];
-                self.status_of(&whole.store, sizes)
+                self.status_response(&whole.store, sizes)
             });
         };
-        // API servers ask all the time, so this must not unpack the file. The sizes leave out what clients have written.
-        self.status_of(&self.store()?, [outline.meta.size_bytes(), outline.used_bytes()])
+        // API servers ask for the status all the time, so this must not unpack the file. The sizes
+        // leave out what clients have written.
+        self.status_response(
+            &self.store()?,
+            [compressed.meta.size_bytes(), compressed.used_bytes()],
+        )
     }
 
-    /// `sizes` are those of all pages and of the used ones, in bytes.
-    fn status_of(&self, store: &Store<'_>, sizes: [u64; 2]) -> Result<StatusResponse, Error> {
+    /// Builds the status of `store`. `sizes` has the size of all pages and of the used ones, in
+    /// bytes.
+    fn status_response(&self, store: &Store<'_>, sizes: [u64; 2]) -> Result<StatusResponse, Error> {
         let [db_size, db_size_in_use] = sizes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
-        let (header, index) =
-            self.read(|state| Ok((state.header(), state.changes.map(|changes| changes.index))))?;
+        let (header, index) = self
+            .read(|state| Ok((state.header(), state.changes.map(|changes| changes.raft_index))))?;
         let (meta, _) = MetaRecords::read(store)?;
         let index = index.or(meta.consistent_index).unwrap_or_default();
+
         let alarms = small::alarms(store)?.records;
-        let errors = alarms.iter().map(|one| {
-            let alarm = AlarmType::try_from(one.alarm).map_or("", |kind| match kind {
+        let errors = alarms.iter().map(|active| {
+            let alarm = AlarmType::try_from(active.alarm).map_or("", |kind| match kind {
                 AlarmType::None => "",
                 AlarmType::Nospace => "alarm:NOSPACE ",
                 AlarmType::Corrupt => "alarm:CORRUPT ",
             });
-            format!("memberID:{} {alarm}", one.member_id)
+            format!("memberID:{} {alarm}", active.member_id)
         });
+
         let downgrade = meta.downgrade.filter(|downgrade| downgrade.enabled);
         Ok(StatusResponse {
             version: VERSION.to_owned(),
             db_size,
-            // It is the only member that answers.
+            // This is the only member that answers, so it reports itself as the leader.
             leader: header.member_id,
             raft_index: index,
             raft_term: header.raft_term,
@@ -79,13 +87,15 @@ impl Served {
             db_size_quota: QUOTA_BYTES,
             downgrade_info: Some(DowngradeInfo {
                 enabled: downgrade.is_some(),
-                target_version: downgrade.map(|one| one.target_version).unwrap_or_default(),
+                target_version: downgrade.map(|info| info.target_version).unwrap_or_default(),
             }),
             header: Some(header),
         })
     }
 
-    fn used_bytes(&self, whole: &Whole<'_>) -> Result<u64, Error> {
+    /// Returns the size of the pages that are not free. The result is only cached for the unchanged
+    /// file.
+    fn used_bytes(&self, whole: &WholeDb<'_>) -> Result<u64, Error> {
         if let Some(known) = self.used_bytes.get().filter(|_| whole.is_file) {
             return Ok(*known);
         }
@@ -95,39 +105,41 @@ impl Served {
         Ok(if whole.is_file { *self.used_bytes.get_or_init(|| used) } else { used })
     }
 
-    /// The active alarms of the kind and member that are asked for.
+    /// Returns the active alarms of the requested type, or all of them if the request names none.
     ///
     /// # Errors
     /// If the request would change alarms, or if the file is damaged or has changed.
     pub fn alarms(&self, request: &AlarmRequest) -> Result<AlarmResponse, Error> {
-        if request.action != 0 {
+        if request.action != AlarmAction::Get as i32 {
             return Err(Error::ReadOnly);
         }
         let read = || Ok(small::alarms(&self.store()?)?.records);
         let answer = read().map(|mut alarms| {
-            alarms.retain(|one| request.alarm == 0 || one.alarm == request.alarm);
+            alarms.retain(|active| {
+                request.alarm == AlarmType::None as i32 || active.alarm == request.alarm
+            });
             AlarmResponse { header: Some(self.header()), alarms }
         });
-        self.settled(answer)
+        self.if_unchanged(answer)
     }
 
-    /// The hash of the whole database.
+    /// Returns the hash of the whole database.
     ///
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn hash(&self) -> Result<HashResponse, Error> {
-        self.read_whole(|whole| {
-            Ok(HashResponse { header: Some(whole.header), hash: hash_of(&whole.store)? })
+        self.read_whole_db(|whole| {
+            Ok(HashResponse { header: Some(whole.header), hash: db_hash(&whole.store)? })
         })
     }
 
-    /// The hash of the key space.
+    /// Returns the hash of the key space.
     ///
     /// # Errors
     /// If the revision is compacted or in the future, or if the file is damaged or has changed.
     pub fn hash_kv(&self, request: &HashKvRequest) -> Result<HashKvResponse, Error> {
-        let revision = self.read(|state| state.readable(request.revision))?;
-        self.read_whole(|whole| {
+        let revision = self.read(|state| state.resolve_revision(request.revision))?;
+        self.read_whole_db(|whole| {
             let hashed = hash_kv(&KeySpace::open(&whole.store)?, Some(revision), &Silent)?;
             Ok(HashKvResponse {
                 header: Some(whole.header),
@@ -138,8 +150,9 @@ impl Served {
         })
     }
 
-    /// Writes a snapshot to the output that `open` returns. It is told the length of the database in bytes, without the
-    /// digest, and the version of its data. If this fails, the output has an incomplete snapshot.
+    /// Writes a snapshot to the output that `open` returns. `open` receives the length of the
+    /// database in bytes, without the digest, and its storage version. If this fails, the output
+    /// has an incomplete snapshot.
     ///
     /// # Errors
     /// If the output fails, earlier revisions are served, or the file is damaged or has changed.
@@ -151,7 +164,7 @@ impl Served {
         if self.is_past() {
             return Err(Error::PastSnapshot);
         }
-        self.read_whole(|whole| {
+        self.read_whole_db(|whole| {
             let db = whole.store.db();
             let version = MetaRecords::read(&whole.store)?.0.storage_version.unwrap_or_default();
             snapshot::write(db, &mut open(db.size_bytes(), version), progress)?;
@@ -159,14 +172,14 @@ impl Served {
         })
     }
 
-    /// Writes a snapshot to the file `out`, which gets its name when the result is published. Also returns its latest
-    /// revision.
+    /// Writes a snapshot to the file `out`, which gets its name when the result is published. Also
+    /// returns its latest revision.
     pub(crate) fn save(
         &self,
         out: &Path,
         progress: &dyn Progress,
     ) -> Result<(i64, Staged<snapshot::Saved>), Error> {
-        self.read_whole(|whole| {
+        self.read_whole_db(|whole| {
             let db = whole.store.db();
             let staged = snapshot::save_file(db, None, out, ReadBack::Ends, progress)?;
             Ok((whole.header.revision, staged))
@@ -175,20 +188,20 @@ impl Served {
 }
 
 /// The hash of all buckets, without the records that differ between members.
-fn hash_of(store: &Store<'_>) -> Result<u32, Error> {
+fn db_hash(store: &Store<'_>) -> Result<u32, Error> {
     let mut sum = Sum::default();
     for item in store.db().root().items() {
         let item = item?;
-        let inside = Bucket::from_item(*store.db(), &item)?;
+        let content = Bucket::from_item(*store.db(), &item)?;
         if item.key != bucket::META.as_bytes() {
             sum.join(
-                &bucket_sum(item.key, &inside, &Silent)
+                &bucket_sum(item.key, &content, &Silent)
                     .map_err(crate::keyspace::mvcc::Error::from)?,
             );
             continue;
         }
         sum.add(item.key, &[]);
-        for record in inside.items() {
+        for record in content.items() {
             let record = record?;
             if !NOT_HASHED.iter().any(|name| name.as_bytes() == record.key) {
                 sum.add(record.key, record.value);

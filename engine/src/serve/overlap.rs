@@ -10,7 +10,7 @@ use crate::formats::pb::txnpb::{Request, TxnId, TxnRequest};
 
 /// The keys that a branch can change.
 #[derive(Debug, Default)]
-struct Touched<'t> {
+struct ChangedKeys<'t> {
     puts: BTreeSet<&'t [u8]>,
     deletions: Ranges<'t>,
 }
@@ -25,43 +25,51 @@ struct Ranges<'t> {
 
 /// Refuses a transaction if one of its branches could put a key twice, or put and delete it.
 pub(super) fn check(request: &TxnRequest) -> Result<(), Error> {
-    // The branches of each transaction. Nested ones come later in the list, so they are known here.
-    let mut known: Vec<[Touched<'_>; 2]> = Vec::new();
-    known.resize_with(request.count(), Default::default);
+    // This has the keys of both branches of each transaction. Nested transactions are visited
+    // first, so their keys are known when their parent needs them.
+    let mut by_txn: Vec<[ChangedKeys<'_>; 2]> = Vec::new();
+    by_txn.resize_with(request.count(), Default::default);
     for (id, txn) in request.innermost_first() {
         let branches = [true, false].map(|success| txn.branch(success));
-        let mut touched: [Touched<'_>; 2] = Default::default();
-        for (ops, touched) in branches.into_iter().zip(&mut touched) {
+        let mut changed: [ChangedKeys<'_>; 2] = Default::default();
+        for (ops, changed) in branches.into_iter().zip(&mut changed) {
             let requests = || ops.iter().filter_map(|op| op.request.as_ref());
             for deletion in requests() {
                 if let Request::DeleteRange(deletion) = deletion {
-                    touched.deletions.add(&deletion.key, &deletion.range_end);
+                    changed.deletions.add(&deletion.key, &deletion.range_end);
                 }
             }
             for nested in requests() {
                 if let Request::Txn(nested) = nested {
-                    touched.nest(take(&mut known, id, *nested))?;
+                    changed.add_nested(take_nested(&mut by_txn, id, *nested))?;
                 }
             }
             for put in requests() {
                 if let Request::Put(put) = put {
-                    touched.put(&put.key)?;
+                    changed.put(&put.key)?;
                 }
             }
         }
-        if let Some(own) = known.get_mut(id.index()) {
-            *own = touched;
+        if let Some(slot) = by_txn.get_mut(id.index()) {
+            *slot = changed;
         }
     }
     Ok(())
 }
 
-fn take<'t>(known: &mut [[Touched<'t>; 2]], holder: TxnId, id: TxnId) -> [Touched<'t>; 2] {
-    let nested = known.get_mut(id.index()).filter(|_| id > holder);
+/// Takes the branches of the nested transaction `id` out of `by_txn`. They are empty unless `id`
+/// comes after `parent`, as that of a nested transaction must.
+fn take_nested<'t>(
+    by_txn: &mut [[ChangedKeys<'t>; 2]],
+    parent: TxnId,
+    id: TxnId,
+) -> [ChangedKeys<'t>; 2] {
+    let nested = by_txn.get_mut(id.index()).filter(|_| id > parent);
     nested.map(std::mem::take).unwrap_or_default()
 }
 
-impl<'t> Touched<'t> {
+impl<'t> ChangedKeys<'t> {
+    /// Records a put, and fails if the branch already puts or deletes `key`.
     fn put(&mut self, key: &'t [u8]) -> Result<(), Error> {
         if self.deletions.contains(key) || !self.puts.insert(key) {
             return Err(Error::DuplicateKey);
@@ -69,11 +77,12 @@ impl<'t> Touched<'t> {
         Ok(())
     }
 
-    /// Adds the branches of a nested transaction. Only one of them is executed, so both may put the same key.
-    fn nest(&mut self, branches: [Self; 2]) -> Result<(), Error> {
+    /// Adds the branches of a nested transaction. Only one of them is executed, so both may put the
+    /// same key.
+    fn add_nested(&mut self, branches: [Self; 2]) -> Result<(), Error> {
         let [then, otherwise] = branches;
-        let both: BTreeSet<&[u8]> = then.puts.union(&otherwise.puts).copied().collect_set();
-        both.into_iter().try_for_each(|key| self.put(key))?;
+        let all_puts: BTreeSet<&[u8]> = then.puts.union(&otherwise.puts).copied().collect_set();
+        all_puts.into_iter().try_for_each(|key| self.put(key))?;
         for deletions in [then.deletions, otherwise.deletions] {
             self.deletions.keys.extend(deletions.keys);
             for (start, end) in deletions.ranges {
@@ -85,8 +94,8 @@ impl<'t> Touched<'t> {
 }
 
 impl<'t> Ranges<'t> {
-    /// Adds the keys of a deletion. etcd overlooks those without an end: it takes the zero byte, which stands for no
-    /// end, as the end.
+    /// Adds the keys of a deletion, and merges ranges that touch. Like etcd, this overlooks a range
+    /// without an end: etcd takes the zero byte, which stands for no end, as the actual end.
     fn add(&mut self, key: &'t [u8], range_end: &'t [u8]) {
         if range_end.is_empty() {
             self.keys.insert(key);
@@ -94,16 +103,17 @@ impl<'t> Ranges<'t> {
         if key >= range_end {
             return;
         }
+
         let (mut start, mut end) = (key, range_end);
-        if let Some((before, its_end)) = self.ranges.range(..=start).next_back()
-            && *its_end >= start
+        if let Some((earlier_start, other_end)) = self.ranges.range(..=start).next_back()
+            && *other_end >= start
         {
-            (start, end) = (before, end.max(its_end));
+            (start, end) = (earlier_start, end.max(other_end));
         }
-        while let Some((inside, its_end)) = self.ranges.range(start..=end).next() {
-            let (inside, its_end) = (*inside, *its_end);
-            end = end.max(its_end);
-            self.ranges.remove(inside);
+        while let Some((later_start, other_end)) = self.ranges.range(start..=end).next() {
+            let (later_start, other_end) = (*later_start, *other_end);
+            end = end.max(other_end);
+            self.ranges.remove(later_start);
         }
         self.ranges.insert(start, end);
     }

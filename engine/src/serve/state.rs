@@ -1,4 +1,4 @@
-//! What clients see: the file, and everything that was written since.
+//! Combines the file with the writes of clients into the state that requests see.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -20,13 +20,13 @@ pub(super) struct State<'s> {
     /// `None` if the store does not accept writes.
     pub changes: Option<&'s Changes>,
     /// The last revision of the file that is visible.
-    pub last: i64,
+    pub last_in_file: i64,
 }
 
 impl<'s> State<'s> {
-    /// The newest revision.
+    /// Returns the newest revision.
     pub fn revision(&self) -> i64 {
-        self.changes.map_or(self.last, |changes| changes.revision)
+        self.changes.map_or(self.last_in_file, |changes| changes.revision)
     }
 
     /// The revision to which the history is compacted, or −1 if it was never compacted.
@@ -46,7 +46,7 @@ impl<'s> State<'s> {
     }
 
     /// Resolves a requested revision. As in a server, 0 and less mean the newest one.
-    pub fn readable(&self, revision: i64) -> Result<i64, Error> {
+    pub fn resolve_revision(&self, revision: i64) -> Result<i64, Error> {
         match if revision <= 0 { self.revision() } else { revision } {
             revision if revision > self.revision() => Err(Error::Future),
             revision if revision < self.compact_revision() => Err(Error::Compacted),
@@ -56,9 +56,14 @@ impl<'s> State<'s> {
 
     /// The keys as they were at `revision`; 0 and less mean the newest one.
     pub fn at(&self, revision: i64) -> Result<View<'s>, Error> {
-        let (revision, versions) = (self.readable(revision)?, &self.served.versions);
-        let past = versions.at(self.served.keys()?, revision.min(versions.revision()))?;
+        let (revision, versions) = (self.resolve_revision(revision)?, &self.served.versions);
+        let past = versions.at(self.served.key_bucket()?, revision.min(versions.revision()))?;
         Ok(View { state: *self, past, revision })
+    }
+
+    /// The keys at the newest revision.
+    pub fn latest(&self) -> Result<View<'s>, Error> {
+        self.at(0)
     }
 }
 
@@ -66,19 +71,21 @@ impl<'s> State<'s> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View<'s> {
     state: State<'s>,
+    /// The keys in the file, without the writes of clients.
     past: Past<'s, 's>,
     revision: i64,
 }
 
 impl<'s> View<'s> {
     /// The keys in `interval`.
-    pub fn keys(&self, interval: Interval<'_>) -> Result<Found<'s>, mvcc::Error> {
+    pub fn keys(&self, interval: Interval<'_>) -> Result<IntervalKeys<'s>, mvcc::Error> {
         let places = match interval.single() {
             Some(key) => self.past.place_of(key)?,
             None => self.past.places(interval.from(), interval.end())?,
         };
-        let changed = self.state.changes.map(|changes| changes.latest(interval, self.revision));
-        Ok(Found { view: *self, places, changed: changed.unwrap_or_default() })
+        let changed =
+            self.state.changes.map(|changes| changes.changed_keys(interval, self.revision));
+        Ok(IntervalKeys { view: *self, places, changed: changed.unwrap_or_default() })
     }
 
     /// The record of `key`, or `None` if the key does not exist.
@@ -87,11 +94,15 @@ impl<'s> View<'s> {
     }
 
     /// The keys that are attached to a lease for which `is_wanted` returns true, in order.
-    pub fn leased(&self, is_wanted: impl Fn(i64) -> bool) -> Result<Vec<Vec<u8>>, mvcc::Error> {
+    pub fn leased_keys(
+        &self,
+        is_wanted: impl Fn(i64) -> bool,
+    ) -> Result<Vec<Vec<u8>>, mvcc::Error> {
         let is_wanted = |lease| lease != 0 && is_wanted(lease);
         let changed =
-            self.state.changes.map(|changes| changes.latest(Interval::ALL, self.revision));
+            self.state.changes.map(|changes| changes.changed_keys(Interval::ALL, self.revision));
         let changed = changed.unwrap_or_default();
+
         let mut keys = Vec::new();
         for record in self.past.leased() {
             let kv = record?.kv;
@@ -100,8 +111,10 @@ impl<'s> View<'s> {
                 keys.push(kv.key.to_vec());
             }
         }
-        let new = changed.iter().filter_map(|(_, kv)| kv.as_ref()).filter(|kv| is_wanted(kv.lease));
-        keys.extend(new.map(|kv| kv.key.to_vec()));
+
+        let written =
+            changed.iter().filter_map(|(_, kv)| kv.as_ref()).filter(|kv| is_wanted(kv.lease));
+        keys.extend(written.map(|kv| kv.key.to_vec()));
         keys.sort_unstable();
         Ok(keys)
     }
@@ -117,8 +130,8 @@ impl Keys for View<'_> {
         for kv in self.keys(interval)?.records() {
             is_empty = false;
             let kv = kv?;
-            let field = if condition.compares_values() { kv.value } else { &[] };
-            let value = &self.state.served.values().get(field)?;
+            let stored_value = if condition.compares_values() { kv.value } else { &[] };
+            let value = &self.state.served.values().get(stored_value)?;
             if !condition.holds_for(&KeyValueRef { value, ..kv }) {
                 return Ok(false);
             }
@@ -135,28 +148,31 @@ impl Keys for View<'_> {
     }
 
     fn keys_of_lease(&self, lease: i64) -> Result<Option<Cow<'_, LeaseKeys>>, mvcc::Error> {
-        let attached = self.leased(|own| own == lease)?;
+        let attached = self.leased_keys(|attached_to| attached_to == lease)?;
         let keys = attached.iter().cloned().collect_set();
         Ok(Some(Cow::Owned(LeaseKeys { keys, attached })))
     }
 }
 
-/// The keys of an interval.
+/// The keys of an interval, from the file and from the writes of clients.
 #[derive(Debug)]
-pub(super) struct Found<'s> {
+pub(super) struct IntervalKeys<'s> {
     view: View<'s>,
+    /// The positions of the interval's keys in the index of the file.
     places: Range<usize>,
-    /// The keys that changed since, in order, with their latest version. `None` means that the key was deleted.
+    /// The keys that clients have changed, in order, with their latest version. `None` means that
+    /// the key was deleted.
     changed: Vec<(&'s [u8], Option<KeyValueRef<'s>>)>,
 }
 
-impl<'s> Found<'s> {
-    /// The number of keys.
+impl<'s> IntervalKeys<'s> {
+    /// Counts the keys in the file, and corrects the result for those that clients have changed.
     pub fn count(&self) -> Result<usize, mvcc::Error> {
         let View { state: State { served, .. }, past, revision } = self.view;
-        let in_file = revision.min(served.versions.revision());
-        let mut count =
-            served.key_counts.count(in_file, self.places.clone(), |places| past.count(places));
+        let file_revision = revision.min(served.versions.revision());
+        let mut count = served
+            .key_counts
+            .count(file_revision, self.places.clone(), |places| past.count(places));
         for (key, kv) in &self.changed {
             count = count.saturating_sub(usize::from(past.get(key)?.is_some()));
             count = count.saturating_add(usize::from(kv.is_some()));
@@ -164,26 +180,27 @@ impl<'s> Found<'s> {
         Ok(count)
     }
 
-    /// The keys with their values, in order. Those in the file are read as you iterate.
+    /// Merges the file's records with the changed ones, in key order. A changed key replaces or
+    /// hides the file's record. The file is read as you iterate.
     pub fn records(&self) -> impl Iterator<Item = Result<KeyValueRef<'s>, mvcc::Error>> {
-        let old = self.view.past.records(self.places.clone()).map(|record| Ok(record?.kv));
-        let mut old = old.peekable();
+        let in_file = self.view.past.records(self.places.clone()).map(|record| Ok(record?.kv));
+        let mut in_file = in_file.peekable();
         let mut changed = self.changed.iter().peekable();
         std::iter::from_fn(move || {
             loop {
-                let Some((key, new)) = changed.peek() else { return old.next() };
-                match old.peek() {
+                let Some((key, written)) = changed.peek() else { return in_file.next() };
+                match in_file.peek() {
                     Some(Ok(kv)) if kv.key == *key => {
-                        old.next();
+                        in_file.next();
                     }
                     Some(Ok(kv)) if kv.key > *key => {}
-                    Some(_) => return old.next(),
+                    Some(_) => return in_file.next(),
                     None => {}
                 }
-                let new = *new;
+                let written = *written;
                 changed.next();
-                if new.is_some() {
-                    return new.map(Ok);
+                if written.is_some() {
+                    return written.map(Ok);
                 }
             }
         })

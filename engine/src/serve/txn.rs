@@ -1,11 +1,11 @@
-//! Transactions.
+//! Validates and runs transactions.
 //!
 //! Source: etcd `server/etcdserver/txn/txn.go` and `server/etcdserver/api/v3rpc/key.go`.
 
 use super::{
     Error, Served, overlap,
-    range::{answer, check_range},
-    write::{Transaction, check_deletion, check_shape},
+    range::{execute_range, validate_range},
+    write::{Transaction, validate_deletion, validate_put},
 };
 use crate::{
     formats::pb::{
@@ -18,27 +18,30 @@ use crate::{
     },
 };
 
-/// How many conditions, or operations of a branch, a transaction may have. Nested ones count towards it.
-const MOST_OPERATIONS: usize = 128;
+/// How many conditions, or operations of a branch, a transaction may have. Nested ones count
+/// towards it.
+const MAX_OPERATIONS: usize = 128;
 
 impl Served {
     /// Runs a transaction.
     ///
     /// # Errors
-    /// As etcd, [`Error::ReadOnly`] if the transaction could write but the store does not accept writes, and if the
-    /// file is damaged or has changed.
+    /// As etcd, [`Error::ReadOnly`] if the transaction could write but the store does not accept
+    /// writes, and if the file is damaged or has changed.
     pub fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, Error> {
-        self.check_txn(request)?;
-        // etcd answers a transaction of plain reads without its log.
+        self.validate_txn(request)?;
+        // etcd answers a transaction of plain reads without its log, so the size limit does not
+        // apply.
         let Txn { success, failure, .. } = request.outermost();
         if !success.iter().chain(failure).all(|op| matches!(op.request, Some(Request::Range(_)))) {
             self.check_size(request)?;
         }
+
         self.transact(|transaction| {
-            let (state, none) = (transaction.state(), Leases::default());
-            let now = state.at(0)?;
-            let chosen = Chosen::of(&now, request)?;
-            chosen.check(&now, state.leases().unwrap_or(&none), Reads::Checked)??;
+            let (state, no_leases) = (transaction.state(), Leases::default());
+            let view = state.latest()?;
+            let chosen = Chosen::of(&view, request)?;
+            chosen.check(&view, state.leases().unwrap_or(&no_leases), Reads::Checked)??;
             let response =
                 transaction.run(request, &chosen, TxnId::OUTERMOST, request.outermost())?;
             Ok(TxnResponse { header: Some(transaction.state().header()), ..response })
@@ -46,35 +49,37 @@ impl Served {
     }
 
     /// Checks a transaction as etcd does before it looks at the store.
-    pub(super) fn check_txn(&self, request: &TxnRequest) -> Result<(), Error> {
-        self.check(request, (TxnId::OUTERMOST, request.outermost()), MOST_OPERATIONS)?;
+    pub(super) fn validate_txn(&self, request: &TxnRequest) -> Result<(), Error> {
+        self.validate_ops(request, (TxnId::OUTERMOST, request.outermost()), MAX_OPERATIONS)?;
         overlap::check(request)
     }
 
-    /// Checks the operations of a transaction, and those nested in it. `most` is how many operations it may have, which
-    /// also limits how deep transactions are nested.
-    fn check(
+    /// Checks the operations of a transaction, and those nested in it. `max_ops` is how many
+    /// operations it may have, which also limits how deep transactions are nested.
+    fn validate_ops(
         &self,
         request: &TxnRequest,
         (id, txn): (TxnId, &Txn),
-        most: usize,
+        max_ops: usize,
     ) -> Result<(), Error> {
         let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-        let rest = most.checked_sub(count).ok_or(Error::TooManyOperations)?;
+        let ops_left = max_ops.checked_sub(count).ok_or(Error::TooManyOperations)?;
         if txn.compare.iter().any(|compare| compare.key.is_empty()) {
             return Err(Error::EmptyKey);
         }
         for op in txn.ops() {
             match &op.request {
-                Some(Request::Range(range)) => check_range(range)?,
+                Some(Request::Range(range)) => validate_range(range)?,
                 Some(Request::Put(_) | Request::DeleteRange(_)) if !self.is_writable() => {
                     return Err(Error::ReadOnly);
                 }
-                Some(Request::Put(put)) => check_shape(put)?,
-                Some(Request::DeleteRange(deletion)) => check_deletion(deletion)?,
+                Some(Request::Put(put)) => validate_put(put)?,
+                Some(Request::DeleteRange(deletion)) => validate_deletion(deletion)?,
                 Some(Request::Txn(inner)) => {
                     let nested = request.nested(id, *inner);
-                    nested.map_or(Ok(()), |txn| self.check(request, (*inner, txn), rest))?;
+                    nested.map_or(Ok(()), |txn| {
+                        self.validate_ops(request, (*inner, txn), ops_left)
+                    })?;
                 }
                 None => return Err(Error::NoKey),
             }
@@ -84,7 +89,8 @@ impl Served {
 }
 
 impl Transaction<'_> {
-    /// Runs one transaction of `request` and those nested in it. [`Served::check`] has limited how deep they are.
+    /// Runs one transaction of `request` and those nested in it. [`Served::validate_ops`] has
+    /// limited how deep they are.
     fn run(
         &mut self,
         request: &TxnRequest,
@@ -96,7 +102,9 @@ impl Transaction<'_> {
         let mut responses = Vec::new();
         for op in txn.branch(succeeded) {
             let response = match &op.request {
-                Some(Request::Range(range)) => Some(Response::Range(answer(self.state(), range)?)),
+                Some(Request::Range(range)) => {
+                    Some(Response::Range(execute_range(self.state(), range)?))
+                }
                 Some(Request::Put(put)) => Some(Response::Put(self.put(put)?)),
                 Some(Request::DeleteRange(deletion)) => {
                     Some(Response::DeleteRange(self.delete(deletion)?))

@@ -1,12 +1,8 @@
-//! Writes. They are kept in memory, and the file never changes.
+//! Applies puts, deletions and compactions. They are kept in memory, and the file never changes.
 //!
 //! Source: etcd `server/etcdserver/txn/{put,delete}.go` and `server/etcdserver/api/v3rpc/key.go`.
 
-use super::{
-    Error, Served,
-    changes::Changes,
-    state::{State, View},
-};
+use super::{Error, Served, changes::Changes, state::State};
 use crate::{
     base::progress::Silent,
     formats::pb::{
@@ -21,14 +17,15 @@ use crate::{
     },
 };
 
-/// A transaction. All of its changes have the same revision, and are visible to others when it has ended.
+/// A transaction. All of its changes have the same revision, and are visible to others when it has
+/// ended.
 #[derive(Debug)]
 pub(super) struct Transaction<'t> {
     pub served: &'t Served,
     /// `None` if the store does not accept writes.
     pub changes: Option<&'t mut Changes>,
     /// The revision of its changes.
-    pub main: i64,
+    pub revision: i64,
     /// Whether it can have changed anything.
     pub is_write: bool,
 }
@@ -36,14 +33,14 @@ pub(super) struct Transaction<'t> {
 impl Transaction<'_> {
     /// What the transaction sees, including its own changes.
     pub fn state(&self) -> State<'_> {
-        State { served: self.served, changes: self.changes.as_deref(), last: self.served.shown }
+        State {
+            served: self.served,
+            changes: self.changes.as_deref(),
+            last_in_file: self.served.read_revision,
+        }
     }
 
-    fn now(&self) -> Result<View<'_>, Error> {
-        self.state().at(0)
-    }
-
-    /// What clients have written.
+    /// Returns what clients have written, for changing it, and marks the transaction as a write.
     pub fn changes(&mut self) -> Result<&mut Changes, Error> {
         self.is_write = true;
         self.changes.as_deref_mut().ok_or(Error::ReadOnly)
@@ -52,31 +49,33 @@ impl Transaction<'_> {
     /// Writes a key. The answer only has the revision in its header.
     pub fn put(&mut self, request: &PutRequest) -> Result<PutResponse, Error> {
         let PutRequest { key, value, lease, .. } = request;
-        let now = self.now()?;
-        let old = now.get(key)?;
+        let view = self.state().latest()?;
+        let old = view.get(key)?;
         // A deletion in the same transaction can have removed the key. A real server exits then.
         if (request.ignore_value || request.ignore_lease) && old.is_none() {
             return Err(Error::NoKey);
         }
-        let kept = |keep: bool| old.as_ref().filter(|_| keep);
+
+        let old_if = |is_wanted: bool| old.as_ref().filter(|_| is_wanted);
         let values = self.served.values();
-        let value = values.get(kept(request.ignore_value).map_or(value, |old| old.value))?;
+        let value = values.get(old_if(request.ignore_value).map_or(value, |old| old.value))?;
         let record = KeyValueRef {
             key,
             value: &value,
-            lease: kept(request.ignore_lease).map_or(*lease, |old| old.lease),
+            lease: old_if(request.ignore_lease).map_or(*lease, |old| old.lease),
             ..KeyValueRef::default()
         };
-        let record = record.put_over(old.as_ref(), self.main);
-        let prev_kv = kept(request.prev_kv).map(|old| values.encode(*old)).transpose()?;
-        let main = self.main;
-        self.changes()?.add(main, false, record);
-        Ok(PutResponse { header: revision_only(main), prev_kv })
+        let record = record.put_over(old.as_ref(), self.revision);
+        let prev_kv = old_if(request.prev_kv).map(|old| values.encode(*old)).transpose()?;
+
+        let revision = self.revision;
+        self.changes()?.add(revision, false, record);
+        Ok(PutResponse { header: revision_header(revision), prev_kv })
     }
 
     /// Deletes keys. The answer only has the revision in its header.
     pub fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
-        let found = self.now()?.keys(Interval::new(&request.key, &request.range_end))?;
+        let found = self.state().latest()?.keys(Interval::new(&request.key, &request.range_end))?;
         let (mut keys, mut previous) = (Vec::new(), Vec::new());
         for kv in found.records() {
             let kv = kv?;
@@ -87,28 +86,29 @@ impl Transaction<'_> {
         }
         let prev_kvs =
             self.served.values().map_records_with_values(&previous, &Silent, |kv| kv.encode())?;
+
         let deleted = i64::try_from(keys.len()).unwrap_or(i64::MAX);
         self.delete_each(keys)?;
         Ok(DeleteRangeResponse {
-            header: revision_only(self.state().revision()),
+            header: revision_header(self.state().revision()),
             deleted,
             prev_kvs,
         })
     }
 
-    /// Deletes existing keys.
+    /// Adds a tombstone for each of `keys`, which must exist.
     pub fn delete_each(&mut self, keys: Vec<Vec<u8>>) -> Result<(), Error> {
-        let main = self.main;
+        let revision = self.revision;
         let changes = self.changes()?;
         for key in keys {
-            changes.add(main, true, KeyValue { key, ..KeyValue::default() });
+            changes.add(revision, true, KeyValue { key, ..KeyValue::default() });
         }
         Ok(())
     }
 }
 
-/// The header of an answer inside a transaction.
-pub(super) fn revision_only(revision: i64) -> Option<ResponseHeader> {
+/// Returns the header of a response inside a transaction, which only has the revision.
+pub(super) fn revision_header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
@@ -116,13 +116,14 @@ impl Served {
     /// Writes a key.
     ///
     /// # Errors
-    /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged or has changed.
+    /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged
+    /// or has changed.
     pub fn put(&self, request: &PutRequest) -> Result<PutResponse, Error> {
-        check_shape(request)?;
+        validate_put(request)?;
         self.check_size(request)?;
         self.transact(|transaction| {
             let state = transaction.state();
-            admit_put(&state.at(0)?, state.leases()?, request)??;
+            admit_put(&state.latest()?, state.leases()?, request)??;
             let response = transaction.put(request)?;
             Ok(PutResponse { header: Some(transaction.state().header()), ..response })
         })
@@ -131,9 +132,10 @@ impl Served {
     /// Deletes a key or a range.
     ///
     /// # Errors
-    /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged or has changed.
+    /// As etcd, [`Error::ReadOnly`] if the store does not accept writes, and if the file is damaged
+    /// or has changed.
     pub fn delete(&self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
-        check_deletion(request)?;
+        validate_deletion(request)?;
         self.check_size(request)?;
         self.transact(|transaction| {
             let response = transaction.delete(request)?;
@@ -141,11 +143,11 @@ impl Served {
         })
     }
 
-    /// Compacts the history. Earlier revisions can no longer be read.
+    /// Compacts the history. Afterwards, earlier revisions cannot be read.
     ///
     /// # Errors
-    /// If the revision is already compacted or in the future, and [`Error::ReadOnly`] if the store does not accept
-    /// writes.
+    /// If the revision is already compacted or in the future, and [`Error::ReadOnly`] if the store
+    /// does not accept writes.
     pub fn compact(&self, request: &CompactionRequest) -> Result<HeaderResponse, Error> {
         self.transact(|transaction| {
             let changes = transaction.changes()?;
@@ -162,12 +164,12 @@ impl Served {
 }
 
 /// Checks a deletion as etcd does before it looks at the store.
-pub(super) fn check_deletion(request: &DeleteRangeRequest) -> Result<(), Error> {
+pub(super) fn validate_deletion(request: &DeleteRangeRequest) -> Result<(), Error> {
     if request.key.is_empty() { Err(Error::EmptyKey) } else { Ok(()) }
 }
 
 /// Checks a put as etcd does before it looks at the store.
-pub(super) fn check_shape(request: &PutRequest) -> Result<(), Error> {
+pub(super) fn validate_put(request: &PutRequest) -> Result<(), Error> {
     if request.key.is_empty() {
         Err(Error::EmptyKey)
     } else if request.ignore_value && !request.value.is_empty() {
