@@ -1,4 +1,4 @@
-//! The objects and the manifests of Kubernetes. Nothing here knows etcd's files.
+//! Reads the objects and the manifests of Kubernetes. Nothing here knows about etcd's files.
 
 pub(crate) mod kube;
 pub(crate) mod manifest;

@@ -1,4 +1,4 @@
-//! Errors about manifests.
+//! The errors for manifests and for the settings of a service.
 
 use crate::kubernetes::yaml;
 
@@ -23,7 +23,7 @@ pub enum Error {
     /// Several containers run etcd.
     #[error("{found} containers run etcd, expected one")]
     Several {
-        /// Number of containers.
+        /// The number of containers that run etcd.
         found: usize,
     },
     /// The container runs another program, which may start etcd with any flags.
@@ -67,7 +67,8 @@ pub enum Error {
         /// The problem.
         reason: String,
     },
-    /// The text cannot be changed at this place, because the value comes through an alias or a merge key, or has an unusual format.
+    /// The text cannot be changed at this place, because the value comes through an alias or a
+    /// merge key, or has an unusual format.
     #[error(
         "{place} cannot be changed: write its value as plain text, without anchors, aliases or merge keys"
     )]

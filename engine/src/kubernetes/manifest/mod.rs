@@ -1,10 +1,10 @@
-//! Reads static-pod manifests of etcd, such as those of kubeadm. Determines the member and its directories on the node,
-//! and creates a copy for another data dir.
+//! Reads static-pod manifests of etcd, such as those of kubeadm. Determines the member and its
+//! directories on the node, and creates a copy for another data dir.
 //!
 //! `service` does the same for a systemd unit, an env file and the configuration file of etcd.
 //!
-//! Start reading at [`Manifest`]. This module interprets a manifest as the kubelet and etcd do. It does not read files,
-//! and knows nothing about restores.
+//! Start reading at [`Manifest`]. This module interprets a manifest as the kubelet and etcd do. It
+//! does not read files, and knows nothing about restores.
 
 mod copy;
 mod error;

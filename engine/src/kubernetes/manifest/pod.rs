@@ -27,22 +27,24 @@ impl Manifest {
             return Err(Error::Kind { found: kind.to_owned() });
         }
         let containers = pod["spec"]["containers"].as_array().map_or(&[][..], Vec::as_slice);
-        let (container, settings) = etcd(containers)?;
-        if let Some(path) = settings.written("--config-file").filter(|path| !path.is_empty()) {
+        let (container, settings) = etcd_container(containers)?;
+        if let Some(path) = settings.literal_value("--config-file").filter(|path| !path.is_empty())
+        {
             return Err(Error::ConfigFile { path: path.to_owned() });
         }
-        if settings.written("--force-new-cluster").is_some_and(is_true) {
+        if settings.literal_value("--force-new-cluster").is_some_and(is_true) {
             return Err(Error::ForceNewCluster);
         }
         Ok(Self { text, pod, container, settings })
     }
 
-    /// The flags and volumes of the container in `pod` that runs `program`, or is named after it. It has no text to copy.
+    /// Returns the flags and volumes of the container in `pod` that runs `program`, or is named
+    /// after it. The result has no text, so it cannot be copied.
     pub(crate) fn running(pod: &Value, program: &str) -> Option<Self> {
-        pod["spec"]["containers"].as_array()?.iter().enumerate().find_map(|(container, one)| {
-            let settings = Settings::of(container, one);
+        pod["spec"]["containers"].as_array()?.iter().enumerate().find_map(|(container, spec)| {
+            let settings = Settings::of(container, spec);
             let runs = settings.program.as_deref().and_then(|path| path.rsplit('/').next());
-            (one["name"] == program || runs == Some(program)).then(|| Self {
+            (spec["name"] == program || runs == Some(program)).then(|| Self {
                 text: String::new(),
                 pod: pod.clone(),
                 container,
@@ -51,16 +53,17 @@ impl Manifest {
         })
     }
 
-    /// The same for each container of `pod`.
+    /// Returns the flags and volumes of each container in `pod`. The results have no text either.
     pub(crate) fn containers(pod: &Value) -> Vec<Self> {
-        let all = pod["spec"]["containers"].as_array().into_iter().flatten().enumerate();
-        all.map(|(container, one)| Self {
-            text: String::new(),
-            pod: pod.clone(),
-            container,
-            settings: Settings::of(container, one),
-        })
-        .collect()
+        let specs = pod["spec"]["containers"].as_array().into_iter().flatten().enumerate();
+        specs
+            .map(|(container, spec)| Self {
+                text: String::new(),
+                pod: pod.clone(),
+                container,
+                settings: Settings::of(container, spec),
+            })
+            .collect()
     }
 
     /// Returns the value of a flag, or of its environment variable; `None` if neither is set.
@@ -76,11 +79,13 @@ impl Manifest {
         self.pod["metadata"]["name"].as_str()
     }
 
-    /// Returns the user that etcd runs as, if the manifest names one. This user must own the data dir.
+    /// Returns the user that etcd runs as, if the manifest names one. This user must own the data
+    /// dir.
     pub fn owner(&self) -> Option<Owner> {
         let spec = &self.pod["spec"];
         let contexts =
             [&spec["containers"][self.container]["securityContext"], &spec["securityContext"]];
+        // The container's context takes precedence over that of the pod.
         let number = |field: &str| {
             let numbers = contexts.iter().filter_map(|context| context[field].as_u64());
             numbers.filter_map(|number| u32::try_from(number).ok()).next()
@@ -94,28 +99,28 @@ impl Manifest {
 pub(crate) fn image(text: &str) -> Result<String, Error> {
     let pod = yaml::read(text)?;
     let containers = &pod["spec"]["containers"];
-    let (container, _) = etcd(containers.as_array().map_or(&[][..], Vec::as_slice))?;
+    let (container, _) = etcd_container(containers.as_array().map_or(&[][..], Vec::as_slice))?;
     Ok(containers[container]["image"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Returns the index of the container that runs etcd, and its settings.
-fn etcd(containers: &[Value]) -> Result<(usize, Settings), Error> {
+/// Returns the index of the only container that runs etcd, and its settings.
+fn etcd_container(containers: &[Value]) -> Result<(usize, Settings), Error> {
     let mut found = Vec::new();
-    let mut other = None;
-    for (number, container) in containers.iter().enumerate() {
-        let settings = Settings::of(number, container);
+    let mut other_program = None;
+    for (index, container) in containers.iter().enumerate() {
+        let settings = Settings::of(index, container);
         let is_named = container["name"] == "etcd";
         match &settings.program {
             Some(program) if program.rsplit('/').next() == Some("etcd") => {
-                found.push((number, settings));
+                found.push((index, settings));
             }
             // Without a command, the image starts etcd.
-            None if is_named => found.push((number, settings)),
-            Some(program) if is_named => other = Some(program.clone()),
+            None if is_named => found.push((index, settings)),
+            Some(program) if is_named => other_program = Some(program.clone()),
             _ => {}
         }
     }
-    match (found.len(), found.pop(), other) {
+    match (found.len(), found.pop(), other_program) {
         (1, Some(only), _) => Ok(only),
         (_, None, Some(found)) => Err(Error::Program { found }),
         (_, None, None) => Err(Error::NoEtcd),

@@ -9,7 +9,7 @@ use super::Error;
 pub(super) struct Settings {
     /// The program; `None` if the image determines it.
     pub(super) program: Option<String>,
-    /// The flags, the last one first, then the environment variables.
+    /// The settings in order of precedence: the flags in reverse order, then the variables.
     settings: Vec<Setting>,
 }
 
@@ -22,31 +22,33 @@ pub(super) struct Setting {
     /// Path of the value in the pod.
     pub(super) path: Vec<String>,
     /// The text before the value, such as `--name=`.
-    pub(super) before: String,
+    pub(super) prefix: String,
     /// Whether the value comes from `valueFrom`.
     is_reference: bool,
 }
 
 impl Settings {
-    /// Reads the settings of a container. `number` is its index.
-    pub(super) fn of(number: usize, container: &Value) -> Self {
-        let within = |path: &[&str]| -> Vec<String> {
-            let number = number.to_string();
-            ["spec", "containers", &number]
+    /// Reads the settings of a container from its `command`, `args` and `env`.
+    pub(super) fn of(container_index: usize, container: &Value) -> Self {
+        let path_in_pod = |path: &[&str]| -> Vec<String> {
+            let container_index = container_index.to_string();
+            ["spec", "containers", &container_index]
                 .iter()
                 .chain(path)
                 .map(|step| (*step).to_owned())
                 .collect()
         };
+
         let mut words = Vec::new();
         for field in ["command", "args"] {
-            for (at, word) in container[field].as_array().into_iter().flatten().enumerate() {
+            for (index, word) in container[field].as_array().into_iter().flatten().enumerate() {
                 let word = word.as_str().unwrap_or_default().to_owned();
-                words.push((word, within(&[field, &at.to_string()])));
+                words.push((word, path_in_pod(&[field, &index.to_string()])));
             }
         }
         let program = words.first().map(|(word, _)| word.clone());
         let program = program.filter(|word| !word.starts_with('-'));
+
         let mut words = words.into_iter().skip(usize::from(program.is_some())).peekable();
         let mut settings = Vec::new();
         while let Some((word, path)) = words.next() {
@@ -58,12 +60,12 @@ impl Settings {
             let is_reference = false;
             settings.push(match name.split_once('=') {
                 Some((name, value)) => {
-                    let before = word[..word.len() - value.len()].to_owned();
+                    let prefix = word[..word.len() - value.len()].to_owned();
                     Setting {
                         flag: flag(name),
                         value: value.to_owned(),
                         path,
-                        before,
+                        prefix,
                         is_reference,
                     }
                 }
@@ -72,13 +74,15 @@ impl Settings {
                     let (value, path) = words
                         .next_if(|(next, _)| !next.starts_with('-'))
                         .unwrap_or((String::new(), path));
-                    Setting { flag: flag(name), value, path, before: String::new(), is_reference }
+                    Setting { flag: flag(name), value, path, prefix: String::new(), is_reference }
                 }
             });
         }
-        // The last one of several equal flags takes precedence, and a flag takes precedence over its variable.
+
+        // The last one of several equal flags takes precedence, and a flag takes precedence over
+        // its variable.
         settings.reverse();
-        for (at, variable) in container["env"].as_array().into_iter().flatten().enumerate() {
+        for (index, variable) in container["env"].as_array().into_iter().flatten().enumerate() {
             let Some(name) = variable["name"].as_str().and_then(|name| name.strip_prefix("ETCD_"))
             else {
                 continue;
@@ -86,8 +90,8 @@ impl Settings {
             settings.push(Setting {
                 flag: format!("--{}", name.to_lowercase().replace('_', "-")),
                 value: variable["value"].as_str().unwrap_or_default().to_owned(),
-                path: within(&["env", &at.to_string(), "value"]),
-                before: String::new(),
+                path: path_in_pod(&["env", &index.to_string(), "value"]),
+                prefix: String::new(),
                 is_reference: !variable["valueFrom"].is_null(),
             });
         }
@@ -100,11 +104,11 @@ impl Settings {
     }
 
     /// Returns the value of a flag as written in the manifest.
-    pub(super) fn written(&self, flag: &str) -> Option<&str> {
+    pub(super) fn literal_value(&self, flag: &str) -> Option<&str> {
         self.find(flag).map(|setting| setting.value.as_str())
     }
 
-    /// Returns the value of a flag that etcd receives.
+    /// Returns the value of a flag that etcd receives. Fails if the kubelet fills it in.
     pub(super) fn get(&self, flag: &'static str) -> Result<Option<&str>, Error> {
         let Some(Setting { value, is_reference, .. }) = self.find(flag) else { return Ok(None) };
         if *is_reference || value.contains("$(") {

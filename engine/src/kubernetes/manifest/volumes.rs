@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{Error, Manifest};
 
 /// Maximum length of a path in Linux, in bytes. A longer one is mounted nowhere.
-const LONGEST_PATH: usize = 4096;
+const MAX_PATH_BYTES: usize = 4096;
 
 /// A directory of etcd on a `hostPath` volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,8 @@ impl Directory {
 }
 
 impl Manifest {
-    /// Returns the directory that `flag` names, which is `--data-dir` or `--wal-dir`. `None` if the flag is missing.
+    /// Returns the directory that `flag` names, which is `--data-dir` or `--wal-dir`. `None` if the
+    /// flag is missing.
     ///
     /// # Errors
     /// If the directory is not on the node, or its volume has other files that etcd needs.
@@ -45,34 +46,38 @@ impl Manifest {
             return Ok(None);
         };
         let refused = |reason: String| Error::Directory { flag, path: path.to_owned(), reason };
+
         let mounts = self.mounts();
-        let mount = innermost(&mounts, path).ok_or_else(|| {
+        let mount = innermost_mount(&mounts, path).ok_or_else(|| {
             refused("no volume is mounted at this path, so etcd keeps its data in the container. Set the flag to the mountPath of the data volume, and set the hostPath to the directory on the node".to_owned())
         })?;
         let name = mount["name"].as_str().unwrap_or_default();
         let volumes = self.pod["spec"]["volumes"].as_array().map_or(&[][..], Vec::as_slice);
         let volume = volumes.iter().position(|volume| volume["name"] == name);
-        let host_path = volume.and_then(|at| volumes[at]["hostPath"]["path"].as_str());
+        let host_path = volume.and_then(|index| volumes[index]["hostPath"]["path"].as_str());
         let (Some(volume), Some(host_path)) = (volume, host_path) else {
             return Err(refused(format!(
                 "volume {name:?} is not a directory on the node (hostPath)"
             )));
         };
-        if !mount["subPathExpr"].is_null() || !is_plain(host_path) {
+        if !mount["subPathExpr"].is_null() || !is_below_root(host_path) {
             return Err(refused(format!(
                 "the path of volume {name:?} must be an absolute path below /, without `..` or subPathExpr"
             )));
         }
+
+        // A file that another flag names would be missing after the volume is moved.
         let others = self.settings.all().filter(|other| {
             !matches!(other.flag.as_str(), "--data-dir" | "--wal-dir")
                 && other.value.starts_with('/')
-                && innermost(&mounts, &other.value).is_some_and(|mount| mount["name"] == name)
+                && innermost_mount(&mounts, &other.value).is_some_and(|mount| mount["name"] == name)
         });
         if let Some(other) = others.last() {
             let reason =
                 format!("volume {name:?} also contains the file specified by {}", other.flag);
             return Err(refused(reason));
         }
+
         let mounted_at = mount["mountPath"].as_str().unwrap_or_default();
         let rest = Path::new(path).strip_prefix(mounted_at).unwrap_or(Path::new(""));
         let below = Path::new(mount["subPath"].as_str().unwrap_or_default()).join(rest);
@@ -85,12 +90,14 @@ impl Manifest {
         }))
     }
 
-    /// The path on the node of the file that `flag` names; `None` if it is on no volume of the node.
+    /// Returns the path on the node of the file that `flag` names, or `None` if it is on no
+    /// `hostPath` volume.
     pub(crate) fn file(&self, flag: &'static str) -> Option<PathBuf> {
         self.on_node(self.setting(flag).ok()??)
     }
 
-    /// Each absolute path in the value of a flag, with that flag. A value may be a list, such as `CERT,KEY:DOMAIN`.
+    /// Returns each absolute path in the value of a flag, with that flag. A value may be a list,
+    /// such as `CERT,KEY:DOMAIN`.
     pub(crate) fn paths(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings.all().flat_map(|setting| {
             let paths = setting
@@ -101,14 +108,15 @@ impl Manifest {
         })
     }
 
-    /// The paths of the node that the container mounts.
+    /// Returns the paths on the node that the container mounts.
     pub(crate) fn mounted(&self) -> Vec<PathBuf> {
         self.mounts().keys().filter_map(|path| self.on_node(path.to_str()?)).collect()
     }
 
-    /// The path on the node of a `path` in the container.
+    /// Translates a `path` in the container to the path on the node. Returns `None` if it is on no
+    /// `hostPath` volume.
     pub(crate) fn on_node(&self, path: &str) -> Option<PathBuf> {
-        let mount = innermost(&self.mounts(), path)?;
+        let mount = innermost_mount(&self.mounts(), path)?;
         let volume = self.pod["spec"]["volumes"]
             .as_array()?
             .iter()
@@ -124,7 +132,8 @@ impl Manifest {
         )
     }
 
-    /// Returns the mounts of the container by their paths. The last one of several equal paths wins.
+    /// Returns the mounts of the container by their paths. The last one of several equal paths
+    /// wins.
     fn mounts(&self) -> HashMap<&Path, &Value> {
         let mounts = &self.pod["spec"]["containers"][self.container]["volumeMounts"];
         let mounts = mounts.as_array().into_iter().flatten();
@@ -133,13 +142,13 @@ impl Manifest {
 }
 
 /// Returns the innermost mount that contains `path` of the container.
-fn innermost<'m>(mounts: &HashMap<&Path, &'m Value>, path: &str) -> Option<&'m Value> {
-    let path = Some(path).filter(|path| path.len() <= LONGEST_PATH)?;
-    Path::new(path).ancestors().find_map(|around| mounts.get(around).copied())
+fn innermost_mount<'m>(mounts: &HashMap<&Path, &'m Value>, path: &str) -> Option<&'m Value> {
+    let path = Some(path).filter(|path| path.len() <= MAX_PATH_BYTES)?;
+    Path::new(path).ancestors().find_map(|ancestor| mounts.get(ancestor).copied())
 }
 
 /// Returns whether a path is absolute, is not the root, and has no `..`.
-fn is_plain(path: &str) -> bool {
+fn is_below_root(path: &str) -> bool {
     let mut parts = Path::new(path).components();
     parts.next() == Some(Component::RootDir)
         && parts.next().is_some()

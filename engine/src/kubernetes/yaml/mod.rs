@@ -1,8 +1,9 @@
 //! Parses a YAML document to the same value as the equivalent JSON. JSON is valid YAML, too.
 //!
-//! Scalars follow YAML's core schema. Octal numbers and merge keys (`<<`) work as in Go's `yaml.v2`,
-//! with which etcd and Kubernetes read their files. Limits on the depth and on the data that aliases
-//! copy bound the cost of hostile text. `place` finds the position of a value in the text.
+//! Scalars follow YAML's core schema. Octal numbers and merge keys (`<<`) work as in Go's
+//! `yaml.v2`, with which etcd and Kubernetes read their files. Limits on the depth and on the data
+//! that aliases copy bound the cost of hostile text. `place` finds the position of a value in the
+//! text.
 
 mod node;
 mod place;
@@ -49,6 +50,7 @@ pub fn read(text: &str) -> Result<Value, Error> {
     }
 }
 
+/// Returns the parser's options and limits for `text`.
 fn options(text: &str) -> Options {
     serde_saphyr::options! {
         budget: serde_saphyr::budget! {
@@ -78,8 +80,8 @@ pub(crate) fn is_true(value: &Value) -> bool {
 }
 
 impl Error {
-    /// Keeps only the messages about syntax. The library's other messages may quote a value, which
-    /// may be a secret.
+    /// Converts an error of the parser, and keeps only its messages about syntax. Its other
+    /// messages may quote a value, which may be a secret.
     fn of(error: &serde_saphyr::Error) -> Self {
         use serde_saphyr::Error as Cause;
 

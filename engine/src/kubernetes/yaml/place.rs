@@ -5,10 +5,10 @@ use std::ops::Range;
 use serde_saphyr::granit_parser::{Event, Parser};
 
 /// A list or mapping that is not closed yet.
-struct Open {
+struct Collection {
     /// Whether it is on the path that is searched.
     on_path: bool,
-    at: Next,
+    next: Next,
 }
 
 /// The next element of a list or mapping.
@@ -21,13 +21,14 @@ enum Next {
     Value(String),
 }
 
-/// Finds the scalar at `path` in the first document of `text`, and returns its byte range, including
-/// quotes. A path consists of keys and indexes. Returns `None` if the text is not valid YAML, or no
-/// scalar is written at `path`, as for a value that comes through an alias or a merge key.
+/// Finds the scalar at `path` in the first document of `text`, and returns its byte range,
+/// including quotes. A path consists of keys and indexes. Returns `None` if the text is not valid
+/// YAML, or no scalar is written at `path`, as for a value that comes through an alias or a merge
+/// key.
 ///
 /// A merge key may overwrite the scalar, so the caller must read its changed text again.
 pub fn place(text: &str, path: &[&str]) -> Option<Range<usize>> {
-    let mut open: Vec<Open> = Vec::new();
+    let mut open: Vec<Collection> = Vec::new();
     let mut found = None;
     for event in Parser::new_from_str(text) {
         let (event, span) = event.ok()?;
@@ -35,13 +36,13 @@ pub fn place(text: &str, path: &[&str]) -> Option<Range<usize>> {
             Event::DocumentEnd { .. } => break,
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 open.pop();
-                passed(&mut open);
+                advance(&mut open);
             }
             Event::Scalar { value: key, .. }
-                if matches!(open.last(), Some(Open { at: Next::Key, .. })) =>
+                if matches!(open.last(), Some(Collection { next: Next::Key, .. })) =>
             {
                 if let Some(last) = open.last_mut() {
-                    last.at = Next::Value(key.into_owned());
+                    last.next = Next::Value(key.into_owned());
                 }
             }
             Event::Scalar { .. } => {
@@ -49,14 +50,14 @@ pub fn place(text: &str, path: &[&str]) -> Option<Range<usize>> {
                     // The last of several equal keys takes precedence.
                     found = span.byte_range();
                 }
-                passed(&mut open);
+                advance(&mut open);
             }
-            Event::Alias { .. } => passed(&mut open),
+            Event::Alias { .. } => advance(&mut open),
             Event::SequenceStart { .. } => {
-                open.push(Open { on_path: is_on_path(&open, path), at: Next::Entry(0) });
+                open.push(Collection { on_path: is_on_path(&open, path), next: Next::Entry(0) });
             }
             Event::MappingStart { .. } => {
-                open.push(Open { on_path: is_on_path(&open, path), at: Next::Key });
+                open.push(Collection { on_path: is_on_path(&open, path), next: Next::Key });
             }
             _ => {}
         }
@@ -65,22 +66,22 @@ pub fn place(text: &str, path: &[&str]) -> Option<Range<usize>> {
 }
 
 /// Returns whether the next value is on the path.
-fn is_on_path(open: &[Open], path: &[&str]) -> bool {
+fn is_on_path(open: &[Collection], path: &[&str]) -> bool {
     let Some(last) = open.last() else { return true };
     let step = open.len().checked_sub(1).and_then(|depth| path.get(depth));
     last.on_path
-        && step.is_some_and(|step| match &last.at {
-            Next::Entry(number) => step.parse() == Ok(*number),
+        && step.is_some_and(|step| match &last.next {
+            Next::Entry(index) => step.parse() == Ok(*index),
             Next::Key => false,
             Next::Value(key) => key == step,
         })
 }
 
 /// Moves on to the next entry or key after a value ended.
-fn passed(open: &mut [Open]) {
+fn advance(open: &mut [Collection]) {
     if let Some(last) = open.last_mut() {
-        last.at = match last.at {
-            Next::Entry(number) => Next::Entry(number.saturating_add(1)),
+        last.next = match last.next {
+            Next::Entry(index) => Next::Entry(index.saturating_add(1)),
             Next::Key | Next::Value(_) => Next::Key,
         };
     }

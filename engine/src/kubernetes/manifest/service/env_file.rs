@@ -1,4 +1,5 @@
-//! Reads an env file as systemd does. Source: `EnvironmentFile=` in `systemd.exec(5)`, and the behaviour of systemd 252.
+//! Reads an env file as systemd does. Source: `EnvironmentFile=` in `systemd.exec(5)`, and the
+//! behaviour of systemd 252.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -10,7 +11,7 @@ const LINE_ENDS: [char; 2] = ['\n', '\r'];
 pub(super) struct Assignment {
     pub name: String,
     pub value: String,
-    /// From the name to the end of the value.
+    /// The byte range from the name to the end of the value.
     pub place: Range<usize>,
     /// Whether a shell's `export` stands before it. systemd ignores such an assignment.
     pub is_exported: bool,
@@ -20,22 +21,26 @@ pub(super) struct Assignment {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EnvFile {
     pub(super) assignments: Vec<Assignment>,
-    /// The name of the last variable, if its quote is never closed. Its value is then the rest of the file.
+    /// The name of the last variable, if its quote is never closed. Its value is then the rest of
+    /// the file.
     pub unclosed: Option<String>,
 }
 
 impl EnvFile {
-    /// Reads `text`. The error says why its meaning is not certain, and what to change.
+    /// Parses `text` as old and new releases of systemd do. If they disagree or cannot read it, the
+    /// error says why, and what to change.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.contains('\0') {
             return Err("the file contains a NUL byte, so systemd cannot read it: remove the byte"
                 .to_owned());
         }
+
         // Before systemd 254, a comment that ends in a backslash includes the next line.
         let [old, new] = [true, false]
-            .map(|continues_comments| Reader { text, at: 0, continues_comments }.file());
+            .map(|continues_comments| Reader { text, offset: 0, continues_comments }.read_file());
         let (old_values, new_values) = (old.values(), new.values());
-        // The second line of a list of members, such as `cp2=https://…`, is no setting of a service.
+        // The second line of a list of members, such as `cp2=https://…`, looks like an assignment,
+        // but is not a setting.
         let is_setting = |(name, _): &&(&str, bool)| !name.contains(char::is_lowercase);
         let mut names = old_values.keys().chain(new_values.keys()).filter(is_setting);
         match names.find(|name| old_values.get(*name) != new_values.get(*name)) {
@@ -55,7 +60,8 @@ impl EnvFile {
         values
     }
 
-    /// Whether systemd gives the variable of `wanted` that value. With `may_export`, a shell may do so instead.
+    /// Returns whether the file makes the assignment `wanted` take effect. With `may_export`, a
+    /// line with `export` counts too, unless a plain assignment sets the same variable.
     pub(super) fn applies(&self, wanted: &Assignment, may_export: bool) -> bool {
         let values = self.values();
         let value = |is_exported| values.get(&(wanted.name.as_str(), is_exported)).copied();
@@ -63,14 +69,17 @@ impl EnvFile {
     }
 }
 
+/// A cursor in the text of an env file.
 struct Reader<'t> {
     text: &'t str,
-    at: usize,
+    offset: usize,
+    /// Whether a backslash at the end of a comment continues it on the next line.
     continues_comments: bool,
 }
 
 impl<'t> Reader<'t> {
-    fn file(mut self) -> EnvFile {
+    /// Reads all assignments. Comments and lines without `=` are skipped.
+    fn read_file(mut self) -> EnvFile {
         let mut file = EnvFile::default();
         while let Some(first) = self.next_if(|_| true) {
             if matches!(first, '#' | ';') {
@@ -79,10 +88,10 @@ impl<'t> Reader<'t> {
             } else if BLANKS.contains(&first) || LINE_ENDS.contains(&first) {
                 continue;
             }
-            let start = self.at - first.len_utf8();
-            self.skip_while(|letter| letter != '=' && !LINE_ENDS.contains(&letter));
-            let key = self.since(start);
-            if self.next_if(|letter| letter == '=').is_none() {
+            let start = self.offset - first.len_utf8();
+            self.skip_while(|ch| ch != '=' && !LINE_ENDS.contains(&ch));
+            let key = self.text_since(start);
+            if self.next_if(|ch| ch == '=').is_none() {
                 continue;
             }
 
@@ -90,7 +99,7 @@ impl<'t> Reader<'t> {
             let name = exported.map_or(key, |rest| rest.trim_start_matches(BLANKS));
             let start = start + key.len() - name.len();
             let name = name.trim_end_matches(BLANKS).to_owned();
-            let (value, end, is_closed) = self.value();
+            let (value, end, is_closed) = self.read_value();
             file.unclosed = (!is_closed).then(|| name.clone());
             let is_exported = exported.is_some();
             file.assignments.push(Assignment { name, value, place: start..end, is_exported });
@@ -98,34 +107,37 @@ impl<'t> Reader<'t> {
         file
     }
 
+    /// Skips to the end of the comment. A backslash escapes the next character, but a line end only
+    /// if comments can be continued.
     fn skip_comment(&mut self) {
-        while let Some(letter) = self.next_in_line() {
+        while let Some(ch) = self.next_in_line() {
             let continues = self.continues_comments;
-            self.next_if(|next| letter == '\\' && (continues || !LINE_ENDS.contains(&next)));
+            self.next_if(|next| ch == '\\' && (continues || !LINE_ENDS.contains(&next)));
         }
     }
 
-    /// Returns the value, its end in the text, and whether its quotes are closed. Quoted parts at the beginning are joined,
-    /// and may span lines. In the rest of the line, quotes, spaces and `#` are ordinary characters.
-    fn value(&mut self) -> (String, usize, bool) {
-        let (mut value, mut end) = (String::new(), self.at);
+    /// Returns the value, its end in the text, and whether its quotes are closed. Quoted parts at
+    /// the beginning are joined, and may span lines. In the rest of the line, quotes, spaces and
+    /// `#` are ordinary characters.
+    fn read_value(&mut self) -> (String, usize, bool) {
+        let (mut value, mut end) = (String::new(), self.offset);
         loop {
-            self.skip_while(|letter| BLANKS.contains(&letter));
-            let Some(quote) = self.next_if(|letter| matches!(letter, '"' | '\'')) else { break };
+            self.skip_while(|ch| BLANKS.contains(&ch));
+            let Some(quote) = self.next_if(|ch| matches!(ch, '"' | '\'')) else { break };
             if !self.read_quoted(quote, &mut value) {
-                return (value, self.at, false);
+                return (value, self.offset, false);
             }
-            end = self.at;
+            end = self.offset;
         }
 
         let mut len_without_blanks = value.len();
-        while let Some(letter) = self.next_in_line() {
-            match letter {
+        while let Some(ch) = self.next_in_line() {
+            match ch {
                 '\\' => value.extend(self.next_if(|_| true).filter(|it| !LINE_ENDS.contains(it))),
-                _ => value.push(letter),
+                _ => value.push(ch),
             }
-            if !BLANKS.contains(&letter) {
-                (len_without_blanks, end) = (value.len(), self.at);
+            if !BLANKS.contains(&ch) {
+                (len_without_blanks, end) = (value.len(), self.offset);
             }
         }
         value.truncate(len_without_blanks);
@@ -134,35 +146,35 @@ impl<'t> Reader<'t> {
 
     /// Adds the text up to the next `quote` to `value`. Returns false if the file ends first.
     fn read_quoted(&mut self, quote: char, value: &mut String) -> bool {
-        while let Some(letter) = self.next_if(|_| true) {
-            match letter {
-                _ if letter == quote => return true,
+        while let Some(ch) = self.next_if(|_| true) {
+            match ch {
+                _ if ch == quote => return true,
                 '\\' if quote == '"' => match self.next_if(|_| true) {
                     Some(escaped @ ('"' | '\\' | '`' | '$')) => value.push(escaped),
                     Some('\n') | None => {}
                     Some(other) => value.extend(['\\', other]),
                 },
-                _ => value.push(letter),
+                _ => value.push(ch),
             }
         }
         false
     }
 
     fn next_if(&mut self, is_wanted: impl Fn(char) -> bool) -> Option<char> {
-        let letter = self.text.get(self.at..)?.chars().next().filter(|it| is_wanted(*it))?;
-        self.at += letter.len_utf8();
-        Some(letter)
+        let ch = self.text.get(self.offset..)?.chars().next().filter(|it| is_wanted(*it))?;
+        self.offset += ch.len_utf8();
+        Some(ch)
     }
 
     fn next_in_line(&mut self) -> Option<char> {
-        self.next_if(|letter| !LINE_ENDS.contains(&letter))
+        self.next_if(|ch| !LINE_ENDS.contains(&ch))
     }
 
     fn skip_while(&mut self, is_skipped: impl Fn(char) -> bool) {
         while self.next_if(&is_skipped).is_some() {}
     }
 
-    fn since(&self, start: usize) -> &'t str {
-        self.text.get(start..self.at).unwrap_or_default()
+    fn text_since(&self, start: usize) -> &'t str {
+        self.text.get(start..self.offset).unwrap_or_default()
     }
 }

@@ -1,8 +1,8 @@
 //! Reads the settings of an etcd that runs as a service, and writes a changed copy of their files.
 //!
-//! The settings can be in a systemd unit, in an env file, and in etcd's YAML configuration, and each can name the next. Two
-//! rules of etcd decide where a change goes: it exits if a flag and its variable are both set, and with a configuration file
-//! it ignores both.
+//! The settings can be in a systemd unit, in an env file, and in etcd's YAML configuration, and
+//! each can name the next. Two rules of etcd decide where a change goes: it exits if a flag and its
+//! variable are both set, and with a configuration file it ignores both.
 
 mod change;
 mod env_file;
@@ -23,8 +23,12 @@ use self::{env_file::Assignment, unit::Unit};
 use super::Error;
 use crate::kubernetes::yaml;
 
+/// The size that Linux usually allows for a program's arguments and variables.
+const MAX_SETTINGS_BYTES: usize = 2 << 20;
+
 /// What the settings need to know about their machine.
 pub(crate) struct Machine<'m> {
+    /// The host name.
     pub host: &'m str,
     /// The program that a unit must start.
     pub program: &'m str,
@@ -32,11 +36,12 @@ pub(crate) struct Machine<'m> {
     pub unit: Option<&'m str>,
     /// The root of the tree in which the unit is installed.
     pub root: Option<&'m Path>,
-    /// Reads a file that another one names. For a pattern, it gives the first match and the text of all.
+    /// Reads a file that another one names. For a pattern, it gives the first match and the text of
+    /// all.
     pub read: &'m dyn Fn(&Path) -> io::Result<(PathBuf, String)>,
 }
 
-/// The kind of a file.
+/// The kind of a file with settings: a systemd unit, an env file, or etcd's YAML configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Unit,
@@ -45,12 +50,15 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The kind of `text`, or `None` if it is none of these, such as the manifest of a pod.
+    /// Recognises the kind of `text`. Returns `None` if it is none of these, such as the manifest
+    /// of a pod.
     pub(crate) fn of(text: &str) -> Option<Self> {
         let mut lines = text.lines().map(|line| line.trim().trim_start_matches(['#', ' ']));
         let document = yaml::read(text).ok().filter(Value::is_object);
-        let has = |keys: &[&str]| {
-            document.as_ref().is_some_and(|it| keys.iter().any(|key| field(it, key).is_some()))
+        let has_any = |keys: &[&str]| {
+            document
+                .as_ref()
+                .is_some_and(|it| keys.iter().any(|key| config_value(it, key).is_some()))
         };
         // k3s and RKE2 also have a `data-dir`, and Compose has a `name`, but neither is etcd's.
         const FOREIGN_KEYS: [&str; 7] = [
@@ -65,10 +73,10 @@ impl Kind {
 
         if text.lines().any(|line| line.trim() == "[Service]") {
             Some(Self::Unit)
-        } else if has(&["kind", "apiVersion"]) {
+        } else if has_any(&["kind", "apiVersion"]) {
             None
-        } else if has(&["initial-cluster", "listen-client-urls", "listen-peer-urls"])
-            || has(&["name", "data-dir"]) && !has(&FOREIGN_KEYS)
+        } else if has_any(&["initial-cluster", "listen-client-urls", "listen-peer-urls"])
+            || has_any(&["name", "data-dir"]) && !has_any(&FOREIGN_KEYS)
         {
             Some(Self::Config)
         } else {
@@ -78,7 +86,7 @@ impl Kind {
         }
     }
 
-    /// The end of the name of a copy.
+    /// The extension for the name of a copy.
     pub(crate) fn suffix(self) -> &'static str {
         match self {
             Self::Unit => ".service",
@@ -94,7 +102,7 @@ struct File {
     kind: Kind,
     path: PathBuf,
     text: String,
-    /// For an env file that a unit names: the place of its path in the unit.
+    /// For an env file that a unit names: the byte range of its path in the unit.
     named_at: Option<Range<usize>>,
 }
 
@@ -102,7 +110,7 @@ struct File {
 #[derive(Clone, Debug)]
 struct Variable {
     value: String,
-    /// The index of the file that sets it, and the place of `NAME=value` there.
+    /// The index of the file that sets it, and the byte range of `NAME=value` there.
     file: usize,
     place: Range<usize>,
 }
@@ -116,14 +124,14 @@ pub(crate) struct Service {
     variables: BTreeMap<String, Variable>,
     /// The configuration, and the index of its file.
     config: Option<(usize, Value)>,
-    /// What the files say that is not followed.
+    /// Warnings about settings that are ignored, or that may not mean what they seem to.
     pub(crate) doubts: Vec<String>,
 }
 
 impl Service {
-    /// Refuses `what` if it has grown to more than 2 MiB, which is what Linux usually allows a program's arguments and variables.
+    /// Refuses `what` if it has grown to more than [`MAX_SETTINGS_BYTES`].
     pub(crate) fn limit(what: &str, len_bytes: usize) -> Result<(), Error> {
-        if len_bytes <= 2 << 20 {
+        if len_bytes <= MAX_SETTINGS_BYTES {
             return Ok(());
         }
         let problem =
@@ -131,7 +139,8 @@ impl Service {
         Err(Error::Service { problem })
     }
 
-    /// Reads `text`, the file at `path`. The text of a unit includes its drop-ins.
+    /// Parses `text`, the file at `path`, and reads the files that it names. The text of a unit
+    /// includes its drop-ins. Fails if etcd would exit, or would force a new cluster.
     pub(crate) fn parse(
         kind: Kind,
         path: &Path,
@@ -151,25 +160,29 @@ impl Service {
             Kind::Env => service.read_variables(0, path, &first.text)?,
             Kind::Config => service.config = Some((0, yaml::read(&first.text)?)),
         }
-        if let Some(named) = service.passed("--config-file").filter(|path| !path.is_empty()) {
-            let (path, text) = named_file(path, Path::new(named), machine)?;
+        if let Some(named) =
+            service.flag_or_variable("--config-file").filter(|path| !path.is_empty())
+        {
+            let (path, text) = read_named_file(path, Path::new(named), machine)?;
             service.config = Some((service.files.len(), yaml::read(&text)?));
             service.files.push(File { kind: Kind::Config, path, text, named_at: None });
         }
+
         let flags = service.unit.iter().flat_map(|unit| &unit.flags);
         let is_set = |flag: &str| {
-            service.variables.get(&variable(flag)).is_some_and(|it| !it.value.is_empty())
+            service.variables.get(&variable_name(flag)).is_some_and(|it| !it.value.is_empty())
         };
-        if let Some(both) =
+        if let Some(conflict) =
             flags.filter(|_| service.config.is_none()).find(|flag| is_set(&flag.name))
         {
             let problem = format!(
                 "{} and {} are both set, which causes etcd to exit: remove one of the two settings",
-                both.name,
-                variable(&both.name)
+                conflict.name,
+                variable_name(&conflict.name)
             );
             return Err(Error::Service { problem });
         }
+
         let is_true = |value: String| super::pod::is_true(&value) || yaml::is_true(&value.into());
         if service.setting("--force-new-cluster").is_some_and(is_true) {
             return Err(Error::ForceNewCluster);
@@ -177,36 +190,40 @@ impl Service {
         Ok(service)
     }
 
-    /// The value that etcd uses for `flag`, or `None` for its default.
+    /// Returns the value that etcd uses for `flag`, or `None` for its default. With a configuration
+    /// file, flags and variables are ignored.
     pub(crate) fn setting(&self, flag: &str) -> Option<String> {
-        let Some((_, config)) = &self.config else { return self.passed(flag).map(str::to_owned) };
-        let key = flag.trim_start_matches('-');
-        let of_tls = || match key.strip_prefix("peer-") {
-            Some(key) => field(field(config, "peer-transport-security")?, key),
-            None => field(field(config, "client-transport-security")?, key),
+        let Some((_, config)) = &self.config else {
+            return self.flag_or_variable(flag).map(str::to_owned);
         };
-        match field(config, key).or_else(of_tls)? {
+        let key = flag.trim_start_matches('-');
+        let in_tls_section = || match key.strip_prefix("peer-") {
+            Some(key) => config_value(config_value(config, "peer-transport-security")?, key),
+            None => config_value(config_value(config, "client-transport-security")?, key),
+        };
+        match config_value(config, key).or_else(in_tls_section)? {
             Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),
             Value::Null => None,
             other => Some(other.to_string()),
         }
     }
 
-    /// The directory that `flag` names.
+    /// Returns the absolute path of the directory that `flag` names. A relative path is resolved
+    /// against the unit's working directory.
     pub(crate) fn directory(&self, flag: &'static str) -> Result<Option<PathBuf>, Error> {
         let Some(path) = self.setting(flag).filter(|path| !path.is_empty()) else {
             return Ok(None);
         };
         // A service without a working directory runs in the root.
-        let working =
+        let working_dir =
             self.unit.as_ref().map(|unit| unit.working_directory.as_deref().unwrap_or("/"));
-        let whole = Path::new(working.unwrap_or_default()).join(&path);
-        if !whole.is_absolute() {
+        let resolved = Path::new(working_dir.unwrap_or_default()).join(&path);
+        if !resolved.is_absolute() {
             let reason =
                 "this relative path cannot be resolved without the systemd unit: specify the unit file".to_owned();
             return Err(Error::Directory { flag, path, reason });
         }
-        Ok(Some(whole.components().collect()))
+        Ok(Some(resolved.components().collect()))
     }
 
     /// The program that the unit starts.
@@ -229,11 +246,11 @@ impl Service {
     }
 
     /// The value of a flag, or of its variable. etcd ignores an empty variable.
-    fn passed(&self, flag: &str) -> Option<&str> {
+    fn flag_or_variable(&self, flag: &str) -> Option<&str> {
         let by_flag =
             self.unit.as_ref().and_then(|unit| unit.flag(flag)).map(|flag| flag.value.as_str());
         by_flag.or_else(|| {
-            Some(self.variables.get(&variable(flag))?.value.as_str())
+            Some(self.variables.get(&variable_name(flag))?.value.as_str())
                 .filter(|value| !value.is_empty())
         })
     }
@@ -243,22 +260,25 @@ impl Service {
         self.files.iter().map(|file| file.path.as_path())
     }
 
-    /// systemd reads the env files of a unit. One that is given alone may be for a shell.
+    /// Adds the variables of the env file with the index `file`. systemd reads the env files of a
+    /// unit, and ignores lines with `export`. File 0 was given alone and may be meant for a shell,
+    /// so its `export` lines count.
     fn read_variables(&mut self, file: usize, path: &Path, text: &str) -> Result<(), Error> {
         let EnvFile { assignments, unclosed } = EnvFile::parse(text)
             .map_err(|why| Error::Service { problem: format!("in {}, {why}", path.display()) })?;
         self.doubts.extend(unclosed.map(|name| {
             format!("the quote after {name} in {} is never closed, so systemd takes the rest of the file as its value", path.display())
         }));
+
         for Assignment { name, value, place, is_exported } in assignments {
             if is_exported {
-                let taken = if file == 0 {
+                let treatment = if file == 0 {
                     "are interpreted as shell syntax, but"
                 } else {
                     "are not used, because"
                 };
                 let doubt = format!(
-                    "the lines with `export` in {} {taken} systemd ignores them",
+                    "the lines with `export` in {} {treatment} systemd ignores them",
                     path.display()
                 );
                 if !self.doubts.contains(&doubt) {
@@ -278,28 +298,36 @@ impl Service {
 }
 
 /// The value of `key` in a configuration. etcd ignores the case of keys, and prefers lower case.
-fn field<'v>(mapping: &'v Value, key: &str) -> Option<&'v Value> {
+fn config_value<'v>(mapping: &'v Value, key: &str) -> Option<&'v Value> {
     let spellings = mapping.as_object()?.iter().filter(|(name, _)| name.eq_ignore_ascii_case(key));
     spellings.max_by_key(|(name, _)| *name).map(|(_, value)| value)
 }
 
 /// The variable that stands for `flag`.
-fn variable(flag: &str) -> String {
+fn variable_name(flag: &str) -> String {
     format!("ETCD_{}", flag.trim_start_matches('-').replace('-', "_").to_uppercase())
 }
 
-/// Reads the file that the one at `by` names. The files of another node are collected side by side, so a file of that name
-/// beside `by` comes first, unless `by` is installed.
-fn named_file(by: &Path, named: &Path, machine: &Machine<'_>) -> Result<(PathBuf, String), Error> {
+/// Reads the file `named`, to which the file `referrer` refers. It is first looked up below the
+/// machine's root, if there is one. The files of another node are collected side by side, so a file
+/// of that name beside `referrer` comes before `named` itself, unless `referrer` is installed in a
+/// system directory.
+fn read_named_file(
+    referrer: &Path,
+    named: &Path,
+    machine: &Machine<'_>,
+) -> Result<(PathBuf, String), Error> {
     // A pattern would also match the files of other nodes.
     let name = named.file_name().filter(|name| !name.to_string_lossy().contains(['*', '?', '[']));
-    let beside = name.map(|name| by.with_file_name(name)).filter(|beside| beside != by);
-    let is_installed = ["/etc", "/lib", "/usr", "/run"].iter().any(|root| by.starts_with(root));
+    let beside = name.map(|name| referrer.with_file_name(name)).filter(|beside| beside != referrer);
+    let is_installed =
+        ["/etc", "/lib", "/usr", "/run"].iter().any(|root| referrer.starts_with(root));
     let mut paths: Vec<PathBuf> = [named.to_owned()].into_iter().chain(beside).collect();
-    if !is_installed && by.parent() != named.parent() {
+    if !is_installed && referrer.parent() != named.parent() {
         paths.reverse();
     }
     let in_tree = machine.root.map(|root| root.join(named.strip_prefix("/").unwrap_or(named)));
+
     let mut problem = String::new();
     for path in in_tree.into_iter().chain(paths) {
         match (machine.read)(&path) {

@@ -1,56 +1,59 @@
-//! The lines and words of a systemd unit. Source: `systemd.syntax(7)`.
+//! Splits a systemd unit into lines and words. Source: `systemd.syntax(7)`.
 
 use std::ops::Range;
 
-/// The lines of `text` that are no comments, with their places. A backslash at the end continues a line.
+/// Returns the byte ranges of the lines of `text` that are not comments. A backslash at the end
+/// continues a line.
 pub(super) fn lines(text: &str) -> Vec<Range<usize>> {
-    let (mut lines, mut open, mut at) = (Vec::new(), None, 0);
+    let (mut lines, mut line_start, mut offset) = (Vec::new(), None, 0);
     for line in text.split_inclusive('\n') {
-        let (start, content) = (at + (line.len() - line.trim_start().len()), line.trim());
-        at += line.len();
-        if content.starts_with(['#', ';']) || (content.is_empty() && open.is_none()) {
+        let (start, content) = (offset + (line.len() - line.trim_start().len()), line.trim());
+        offset += line.len();
+        if content.starts_with(['#', ';']) || (content.is_empty() && line_start.is_none()) {
             continue;
         }
-        let first = *open.get_or_insert(start);
-        if !content.ends_with('\\') || at == text.len() {
+        let first = *line_start.get_or_insert(start);
+        if !content.ends_with('\\') || offset == text.len() {
             lines.push(first..(start + content.len()).min(text.len()).max(first));
-            open = None;
+            line_start = None;
         }
     }
     lines
 }
 
-/// Splits the part `within` of `text` into words without their quotes, each with its place.
+/// Splits the part `within` of `text` into words without their quotes, each with its byte range in
+/// `text`.
 pub(super) fn words(text: &str, within: Range<usize>) -> Vec<(String, Range<usize>)> {
     let mut words: Vec<(String, Range<usize>)> = Vec::new();
-    let (mut quote, mut is_open) = (None, false);
+    let (mut quote, mut in_word) = (None, false);
     let part = text.get(within.clone()).unwrap_or_default();
-    let mut letters = part.char_indices().peekable();
-    while let Some((at, mut letter)) = letters.next() {
+    let mut chars = part.char_indices().peekable();
+    while let Some((offset, mut ch)) = chars.next() {
         let is_escaped =
-            letter == '\\' && letters.peek().is_some_and(|(_, next)| !matches!(next, '\n' | '\r'));
-        if letter == '\n'
-            && part.get(at..).is_some_and(|rest| rest.trim_start().starts_with(['#', ';']))
+            ch == '\\' && chars.peek().is_some_and(|(_, next)| !matches!(next, '\n' | '\r'));
+        if ch == '\n'
+            && part.get(offset..).is_some_and(|rest| rest.trim_start().starts_with(['#', ';']))
         {
-            // A comment between continued lines.
-            while letters.next_if(|(_, next)| *next != '\n').is_some() {}
+            // Skip a comment between continued lines.
+            while chars.next_if(|(_, next)| *next != '\n').is_some() {}
         }
         if is_escaped {
-            letter = letters.next().map_or(letter, |(_, next)| next);
-        } else if letter == '\\' || (letter.is_whitespace() && quote.is_none()) {
-            is_open &= quote.is_some();
+            ch = chars.next().map_or(ch, |(_, next)| next);
+        } else if ch == '\\' || (ch.is_whitespace() && quote.is_none()) {
+            in_word &= quote.is_some();
             continue;
         }
-        if !is_open {
-            words.push((String::new(), within.start + at..within.start + at));
-            is_open = true;
+
+        if !in_word {
+            words.push((String::new(), within.start + offset..within.start + offset));
+            in_word = true;
         }
         let Some((word, place)) = words.last_mut() else { continue };
-        place.end = within.start + letters.peek().map_or(part.len(), |(next, _)| *next);
-        match (quote, letter) {
-            (None, '"' | '\'') if !is_escaped => quote = Some(letter),
-            (Some(open), _) if open == letter && !is_escaped => quote = None,
-            _ => word.push(letter),
+        place.end = within.start + chars.peek().map_or(part.len(), |(next, _)| *next);
+        match (quote, ch) {
+            (None, '"' | '\'') if !is_escaped => quote = Some(ch),
+            (Some(opening), _) if opening == ch && !is_escaped => quote = None,
+            _ => word.push(ch),
         }
     }
     words

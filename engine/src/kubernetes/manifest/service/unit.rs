@@ -1,23 +1,25 @@
-//! Reads the section `[Service]` of a systemd unit. Source: `systemd.service(5)`, `systemd.exec(5)`.
+//! Reads the section `[Service]` of a systemd unit. Source: `systemd.service(5)`,
+//! `systemd.exec(5)`.
 
 use std::{ops::Range, path::Path};
 
-use super::{Error, File, Kind, Machine, Service, Variable, named_file, syntax};
+use super::{Error, File, Kind, Machine, Service, Variable, read_named_file, syntax};
 
-const MOST_ENV_FILES: usize = 100;
+const MAX_ENV_FILES: usize = 100;
 /// The values with which systemd switches a setting off.
 const OFF: [&str; 7] = ["", "0", "n", "no", "f", "false", "off"];
+/// What the error names if the expanded variables exceed the size limit.
 const EXPANDED: &str = "the variables that ExecStart expands";
 
 /// What a unit says about etcd, besides its variables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unit {
     pub program: String,
-    /// The shell that starts the program. The flags then have no places that a copy could change.
+    /// The shell that starts the program. A copy cannot change the flags then.
     pub shell: Option<String>,
     pub flags: Vec<Flag>,
-    /// The place after the last word of the command.
-    pub end: usize,
+    /// The offset after the last word of the command.
+    pub command_end: usize,
     pub user: Option<String>,
     pub group: Option<String>,
     pub working_directory: Option<String>,
@@ -29,32 +31,40 @@ pub(super) struct Flag {
     /// Its name, with two dashes.
     pub name: String,
     pub value: String,
-    /// The place of its words, or `None` if they come from a variable.
+    /// The byte range of its words in the unit, or `None` if they come from a variable.
     pub place: Option<Range<usize>>,
 }
 
 impl Unit {
-    /// The last of several equal flags counts.
+    /// Returns the flag with this name. If there are several, the last one counts.
     pub fn flag(&self, name: &str) -> Option<&Flag> {
         self.flags.iter().rfind(|flag| flag.name == name)
     }
 }
 
 impl Service {
+    /// Reads the unit and its env files as systemd does, and sets the variables and the flags that
+    /// etcd receives. Fails if the unit starts another program.
     pub(super) fn read_unit(&mut self, file: &File, machine: &Machine<'_>) -> Result<(), Error> {
         let text = &file.text;
-        let filled = |word: &str| specifiers(word, machine.unit.unwrap_or("etcd"), machine.host);
+        let expand =
+            |word: &str| expand_specifiers(word, machine.unit.unwrap_or("etcd"), machine.host);
         if machine.unit.is_none() && (text.contains("%p") || text.contains("%N")) {
             self.doubts
                 .push("the unit name is unknown, so %p and %N are expanded to \"etcd\"".to_owned());
         }
+
+        // Collect the settings of `[Service]`. An empty value resets a list.
         let mut unset = Vec::new();
-        let (mut unit, mut command, mut env_files, mut is_service) =
+        let (mut unit, mut command, mut env_files, mut in_service) =
             (Unit::default(), None, Vec::new(), false);
         for line in syntax::lines(text) {
-            let whole = text.get(line.clone()).unwrap_or_default();
-            is_service = if whole.starts_with('[') { whole == "[Service]" } else { is_service };
-            let Some((key, value)) = whole.split_once('=').filter(|_| is_service) else { continue };
+            let line_text = text.get(line.clone()).unwrap_or_default();
+            in_service =
+                if line_text.starts_with('[') { line_text == "[Service]" } else { in_service };
+            let Some((key, value)) = line_text.split_once('=').filter(|_| in_service) else {
+                continue;
+            };
             let (value, place) = (value.trim(), line.end - value.trim_start().len()..line.end);
             match key.trim() {
                 "ExecStart" => command = Some(place).filter(|_| !value.is_empty()),
@@ -64,12 +74,12 @@ impl Service {
                         let Some((name, value)) = word.split_once('=') else { continue };
                         self.variables.insert(
                             name.to_owned(),
-                            Variable { value: filled(value)?, file: 0, place },
+                            Variable { value: expand(value)?, file: 0, place },
                         );
                     }
                 }
                 "EnvironmentFile" if value.is_empty() => env_files.clear(),
-                "EnvironmentFile" => env_files.push((filled(value)?, place)),
+                "EnvironmentFile" => env_files.push((expand(value)?, place)),
                 "UnsetEnvironment" if value.is_empty() => unset.clear(),
                 "UnsetEnvironment" => unset.extend(syntax::words(text, place)),
                 key @ ("RootDirectory" | "RootImage" | "BindPaths" | "DynamicUser"
@@ -80,23 +90,25 @@ impl Service {
                         "{key}={value} is not taken into account, but may cause etcd to use a different directory"
                     ));
                 }
-                "User" => unit.user = Some(filled(value)?).filter(|user| !user.is_empty()),
-                "Group" => unit.group = Some(filled(value)?),
+                "User" => unit.user = Some(expand(value)?).filter(|user| !user.is_empty()),
+                "Group" => unit.group = Some(expand(value)?),
                 "WorkingDirectory" => {
-                    unit.working_directory = Some(filled(value.trim_start_matches('-'))?)
+                    unit.working_directory = Some(expand(value.trim_start_matches('-'))?)
                 }
                 _ => {}
             }
         }
-        if env_files.len() > MOST_ENV_FILES {
+
+        if env_files.len() > MAX_ENV_FILES {
             let problem = format!(
-                "the unit lists more than {MOST_ENV_FILES} env files: pass a copy that lists only etcd's env files"
+                "the unit lists more than {MAX_ENV_FILES} env files: pass a copy that lists only etcd's env files"
             );
             return Err(Error::Service { problem });
         }
-        // Env files override the unit's own variables, wherever they stand.
+        // Env files override the unit's own variables, wherever they stand. A leading `-` marks a
+        // file as optional.
         for (named, place) in env_files {
-            match named_file(&file.path, Path::new(named.trim_start_matches('-')), machine) {
+            match read_named_file(&file.path, Path::new(named.trim_start_matches('-')), machine) {
                 Ok((path, text)) => {
                     self.read_variables(self.files.len(), &path, &text)?;
                     self.files.push(File { kind: Kind::Env, path, text, named_at: Some(place) });
@@ -114,6 +126,8 @@ impl Service {
                 Err(error) => return Err(error),
             }
         }
+
+        // `UnsetEnvironment` removes a variable by its name, or only if it has the given value.
         for (word, _) in unset {
             let name = word.split('=').next().unwrap_or_default();
             if self
@@ -124,19 +138,24 @@ impl Service {
                 self.variables.remove(name);
             }
         }
+
         let mut words = syntax::words(text, command.unwrap_or_default());
-        if let Some(inner) = in_shell(&words, machine.program) {
-            unit.shell =
-                std::mem::replace(&mut words, inner).into_iter().next().map(|(shell, _)| shell);
+        if let Some(script_words) = shell_command(&words, machine.program) {
+            unit.shell = std::mem::replace(&mut words, script_words)
+                .into_iter()
+                .next()
+                .map(|(shell, _)| shell);
         }
         let program = words
             .first()
             .map_or("", |(word, _)| word.trim_start_matches(['-', '@', '+', '!', ':']));
         if program.rsplit('/').next() != Some(machine.program) {
-            return Err(other_program(program));
+            return Err(other_program_error(program));
         }
         program.clone_into(&mut unit.program);
-        unit.end = words.last().map_or(0, |(_, place)| place.end);
+        unit.command_end = words.last().map_or(0, |(_, place)| place.end);
+
+        // `$NAME` as a word of its own is split into words, but `${NAME}` stays within its word.
         let (mut arguments, mut expanded_bytes) = (Vec::new(), 0);
         for (word, place) in words.into_iter().skip(1) {
             match word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
@@ -150,17 +169,19 @@ impl Service {
                             .map(|(word, _)| (word, None)),
                     );
                 }
-                None => arguments
-                    .push((self.expanded(&filled(&word)?, &mut expanded_bytes)?, Some(place))),
+                None => arguments.push((
+                    self.expand_variables(&expand(&word)?, &mut expanded_bytes)?,
+                    Some(place),
+                )),
             }
         }
-        unit.flags = flags(arguments);
+        unit.flags = parse_flags(arguments);
         self.unit = Some(unit);
         Ok(())
     }
 
     /// Replaces each `${NAME}` in `word`, and adds the lengths of the values to `total_bytes`.
-    fn expanded(&mut self, word: &str, total_bytes: &mut usize) -> Result<String, Error> {
+    fn expand_variables(&mut self, word: &str, total_bytes: &mut usize) -> Result<String, Error> {
         let mut parts = word.split("${");
         let first = parts.next().unwrap_or_default().to_owned();
         parts.try_fold(first, |text, part| {
@@ -176,15 +197,17 @@ impl Service {
     }
 }
 
-pub(super) fn other_program(program: &str) -> Error {
+/// Returns the error for a unit that starts `program` instead of etcd.
+pub(super) fn other_program_error(program: &str) -> Error {
     let problem = format!(
         "the unit starts {program:?}, not etcd itself: specify etcd's env file or configuration file"
     );
     Error::Service { problem }
 }
 
-/// The command in `sh -c "NAME=VALUE program …"`, as Red Hat's unit has it, if the shell does nothing else.
-fn in_shell(
+/// Returns the words of the command in `sh -c "NAME=VALUE program …"`, as Red Hat's unit has it.
+/// Returns `None` if the shell does anything else.
+fn shell_command(
     words: &[(String, Range<usize>)],
     program: &str,
 ) -> Option<Vec<(String, Range<usize>)>> {
@@ -202,18 +225,18 @@ fn in_shell(
 }
 
 /// Pairs each flag with its value. A flag without `=` is a switch, or the next word is its value.
-fn flags(arguments: Vec<(String, Option<Range<usize>>)>) -> Vec<Flag> {
+fn parse_flags(arguments: Vec<(String, Option<Range<usize>>)>) -> Vec<Flag> {
     let (mut flags, mut arguments) = (Vec::new(), arguments.into_iter().peekable());
     while let Some((word, place)) = arguments.next() {
-        let own = word.trim_start_matches('-');
-        let (name, value, place) = match own.split_once('=') {
-            _ if own.len() == word.len() => continue,
+        let bare = word.trim_start_matches('-');
+        let (name, value, place) = match bare.split_once('=') {
+            _ if bare.len() == word.len() => continue,
             Some((name, value)) => (name, value.to_owned(), place),
             None => match arguments.next_if(|(next, _)| !next.starts_with('-')) {
                 Some((value, last)) => {
-                    (own, value, place.zip(last).map(|(first, last)| first.start..last.end))
+                    (bare, value, place.zip(last).map(|(first, last)| first.start..last.end))
                 }
-                None => (own, String::new(), place),
+                None => (bare, String::new(), place),
             },
         };
         flags.push(Flag { name: format!("--{name}"), value, place });
@@ -221,15 +244,15 @@ fn flags(arguments: Vec<(String, Option<Range<usize>>)>) -> Vec<Flag> {
     flags
 }
 
-/// Replaces the specifiers that units of etcd use.
-fn specifiers(word: &str, stem: &str, host: &str) -> Result<String, Error> {
-    let (mut text, mut letters) = (String::new(), word.chars());
-    while let Some(letter) = letters.next() {
-        match (letter, (letter == '%').then(|| letters.next()).flatten()) {
-            (letter, None | Some('%')) => text.push(letter),
+/// Replaces the systemd specifiers that units of etcd use, such as `%H`, and fails for any other.
+fn expand_specifiers(word: &str, unit_name: &str, host: &str) -> Result<String, Error> {
+    let (mut text, mut chars) = (String::new(), word.chars());
+    while let Some(ch) = chars.next() {
+        match (ch, (ch == '%').then(|| chars.next()).flatten()) {
+            (ch, None | Some('%')) => text.push(ch),
             (_, Some('H')) => text += host,
             (_, Some('l')) => text += host.split('.').next().unwrap_or_default(),
-            (_, Some('p' | 'N')) => text += stem,
+            (_, Some('p' | 'N')) => text += unit_name,
             (_, Some('S')) => text += "/var/lib",
             (_, Some('E')) => text += "/etc",
             (_, Some(other)) => {
