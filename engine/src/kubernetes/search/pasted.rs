@@ -1,27 +1,33 @@
-//! Lines as kubectl prints them. People search for `image: web:1.4`, although an object stores the name and the value apart.
+//! Matches lines that were pasted from kubectl's output. People search for `image: web:1.4`,
+//! although an object stores the name and the value apart.
 
 use serde_json::Value;
 
-/// What follows the name of a field in a pattern. A colon alone would slow the search for every URL and image.
+/// What follows the name of a field in a pattern. A colon alone would slow the search for every URL
+/// and image.
 const SEPARATORS: [&str; 7] = [": ", ":\\s", ":\\ ", ":.", ":[", ":$", "\":"];
 /// A longer word that ends in `=` is base64.
-const NAME_BYTES: usize = 15;
+const MAX_NAME_BYTES: usize = 15;
 
-/// If `pattern` looks like a printed line, returns it without its indentation, the dash of a list and a final comma.
-pub(super) fn core(pattern: &str) -> Option<&str> {
+/// If `pattern` looks like a printed line, returns it without its indentation, the dash of a list
+/// and a final comma.
+pub(super) fn trim_line(pattern: &str) -> Option<&str> {
     let line = pattern.trim();
     let item = line.strip_prefix("- ");
-    let core = item.unwrap_or(line);
-    let unpadded = if core.len() > NAME_BYTES { core.trim_end_matches('=') } else { core };
+    let trimmed = item.unwrap_or(line);
+    let unpadded =
+        if trimmed.len() > MAX_NAME_BYTES { trimmed.trim_end_matches('=') } else { trimmed };
     let has_name = unpadded.contains('=')
-        || core.ends_with(':')
-        || SEPARATORS.iter().any(|it| core.contains(it));
+        || trimmed.ends_with(':')
+        || SEPARATORS.iter().any(|it| trimmed.contains(it));
     // Only JSON has commas that are not part of a value.
-    let core = core.strip_suffix(',').filter(|_| core.starts_with('"')).unwrap_or(core);
-    (!core.is_empty() && (has_name || item.is_some() || pattern.starts_with("  "))).then_some(core)
+    let trimmed = trimmed.strip_suffix(',').filter(|_| trimmed.starts_with('"')).unwrap_or(trimmed);
+    (!trimmed.is_empty() && (has_name || item.is_some() || pattern.starts_with("  ")))
+        .then_some(trimmed)
 }
 
-/// A field as YAML, JSON and a selector show it. The item of a list has no `name`.
+/// Returns the lines that YAML, JSON and a selector can show for a field. The item of a list has no
+/// `name`.
 pub(super) fn lines(name: Option<&str>, value: &Value) -> Vec<String> {
     let json = match value {
         Value::Object(fields) if !fields.is_empty() => "{".to_owned(),
@@ -36,6 +42,7 @@ pub(super) fn lines(name: Option<&str>, value: &Value) -> Vec<String> {
             plain.contains('\n').then(|| if plain.ends_with('\n') { "|" } else { "|-" }.to_owned()),
         );
     }
+
     let Some(name) = name else { return yaml };
     let yaml = yaml.iter().map(|value| format!("{name}: {value}").trim_end().to_owned());
     yaml.chain([
