@@ -1,4 +1,4 @@
-//! One certificate.
+//! Decodes one X.509 certificate.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -44,11 +44,11 @@ pub struct Certificate {
     pub is_ca: bool,
     /// SHA-256 of the certificate, in hex.
     pub fingerprint: String,
-    /// The fingerprint of the stored certificate that signed this one, which may be itself; `None` if it is not
-    /// stored, or the signature cannot be checked.
+    /// The fingerprint of the stored certificate that signed this one, which may be itself; `None`
+    /// if it is not stored, or the signature cannot be checked.
     pub signed_by: Option<String>,
-    /// The fingerprint of a stored certificate whose name and key id fit the issuer, if the signature has an algorithm that
-    /// cannot be checked, such as ECDSA with P-521.
+    /// The fingerprint of a stored certificate whose name and key id fit the issuer, if the
+    /// signature has an algorithm that cannot be checked, such as ECDSA with P-521.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unchecked_signer: Option<String>,
     /// Where it is stored, such as `Secret/shop/tls data["tls.crt"]`.
@@ -79,7 +79,7 @@ impl Certificate {
         Self::parse(der).map(|(certificate, _)| certificate)
     }
 
-    /// Like [`Certificate::from_der`], with all its fields.
+    /// Like [`Certificate::from_der`], but also returns the whole X.509 structure.
     pub(super) fn parse(der: &[u8]) -> Option<(Self, Decoded)> {
         let decoded = Decoded::from_der(der).ok()?;
         let body = decoded.tbs_certificate();
@@ -88,9 +88,9 @@ impl Certificate {
         let certificate = Self {
             subject: body.subject().to_string(),
             issuer: body.issuer().to_string(),
-            serial: serial(body.serial_number().as_bytes()),
-            names: names(&decoded),
-            key: key(body.subject_public_key_info()),
+            serial: format_serial(body.serial_number().as_bytes()),
+            names: alt_names(&decoded),
+            key: describe_key(body.subject_public_key_info()),
             not_before: before.to_string(),
             not_after: after.to_string(),
             expires: after.to_unix_duration().as_secs(),
@@ -106,7 +106,7 @@ impl Certificate {
     }
 }
 
-/// The certificates in a PEM file, each with its public key. Damaged blocks are skipped.
+/// Returns the certificates in a PEM file, each with its public key. Damaged blocks are skipped.
 pub(crate) fn in_pem(text: &str) -> Vec<(Certificate, Vec<u8>)> {
     let decode = |der: CertificateDer<'_>| {
         let (certificate, decoded) = Certificate::parse(&der)?;
@@ -117,7 +117,7 @@ pub(crate) fn in_pem(text: &str) -> Vec<(Certificate, Vec<u8>)> {
 }
 
 /// Formats a serial number in hex, without the leading zero byte that marks it as positive.
-fn serial(bytes: &[u8]) -> String {
+fn format_serial(bytes: &[u8]) -> String {
     match bytes {
         [0, rest @ ..] if !rest.is_empty() => hex::encode(rest),
         _ => hex::encode(bytes),
@@ -125,7 +125,7 @@ fn serial(bytes: &[u8]) -> String {
 }
 
 /// Returns the subject alternative names of the types that TLS uses.
-fn names(decoded: &Decoded) -> Vec<String> {
+fn alt_names(decoded: &Decoded) -> Vec<String> {
     let mut names = Vec::new();
     let mut extensions = decoded.tbs_certificate().extensions().into_iter().flatten();
     let list = extensions.find(|extension| extension.extn_id == rfc5280::ID_CE_SUBJECT_ALT_NAME);
@@ -136,7 +136,7 @@ fn names(decoded: &Decoded) -> Vec<String> {
             while !reader.is_finished() {
                 let header = Header::decode(reader)?;
                 let value = reader.read_slice(header.length())?;
-                names.extend(name(header.tag().number().value(), value));
+                names.extend(format_alt_name(header.tag().number().value(), value));
             }
             der::Result::Ok(())
         })
@@ -144,13 +144,19 @@ fn names(decoded: &Decoded) -> Vec<String> {
     names
 }
 
-fn name(kind: u32, value: &[u8]) -> Option<String> {
+/// Formats a `GeneralName` of RFC 5280 by its tag. Returns `None` for a type that is not listed.
+fn format_alt_name(tag: u32, value: &[u8]) -> Option<String> {
+    const RFC822_NAME: u32 = 1;
+    const DNS_NAME: u32 = 2;
+    const URI: u32 = 6;
+    const IP_ADDRESS: u32 = 7;
+
     let text = || String::from_utf8_lossy(value);
-    Some(match kind {
-        1 => format!("email:{}", text()),
-        2 => format!("DNS:{}", text()),
-        6 => format!("URI:{}", text()),
-        7 => match (<[u8; 4]>::try_from(value), <[u8; 16]>::try_from(value)) {
+    Some(match tag {
+        RFC822_NAME => format!("email:{}", text()),
+        DNS_NAME => format!("DNS:{}", text()),
+        URI => format!("URI:{}", text()),
+        IP_ADDRESS => match (<[u8; 4]>::try_from(value), <[u8; 16]>::try_from(value)) {
             (Ok(address), _) => format!("IP:{}", Ipv4Addr::from(address)),
             (_, Ok(address)) => format!("IP:{}", Ipv6Addr::from(address)),
             _ => return None,
@@ -160,7 +166,7 @@ fn name(kind: u32, value: &[u8]) -> Option<String> {
 }
 
 /// Returns the type and size of a public key, or the object id of an unknown algorithm.
-pub(super) fn key(key: &SubjectPublicKeyInfoOwned) -> String {
+pub(super) fn describe_key(key: &SubjectPublicKeyInfoOwned) -> String {
     let parameters = || key.algorithm.parameters.as_ref()?.decode_as::<ObjectIdentifier>().ok();
     match key.algorithm.oid {
         rfc5912::RSA_ENCRYPTION => match rsa_bits(key.subject_public_key.raw_bytes()) {

@@ -26,8 +26,8 @@ pub(super) struct Link {
     key_ids: (Option<OctetString>, Option<OctetString>),
 }
 
-/// Maximum number of certificates with the issuer's name to compare, and to verify signatures with. A cluster whose
-/// CA was renewed has only a few.
+/// Maximum number of certificates with the issuer's name to compare, and to verify signatures with.
+/// A cluster whose CA was renewed has only a few.
 const MAX_COMPARED: usize = 1000;
 const MAX_TRIED: usize = 16;
 
@@ -44,24 +44,24 @@ impl Link {
     }
 
     /// Returns whether the key ids show that this certificate did not sign `other`.
-    fn is_stranger_to(&self, other: &Self) -> bool {
+    fn has_other_key_id(&self, other: &Self) -> bool {
         matches!((&self.key_ids.0, &other.key_ids.1), (Some(own), Some(signer)) if own != signer)
     }
 }
 
 /// Sets the signer of each certificate, if it is among them.
-pub(super) fn join(links: &mut [Link]) {
+pub(super) fn set_signers(links: &mut [Link]) {
     let mut by_subject: HashMap<&str, Vec<&Link>> = HashMap::new();
     for link in links.iter() {
         by_subject.entry(&link.certificate.subject).or_default().push(link);
     }
     let signers = Vec::from_iter(links.iter().map(|link| {
-        let named = by_subject.get(link.certificate.issuer.as_str());
-        signer(link, named.map_or(&[], Vec::as_slice))
+        let same_name = by_subject.get(link.certificate.issuer.as_str());
+        find_signer(link, same_name.map_or(&[], Vec::as_slice))
     }));
     for (Link { certificate, .. }, signer) in links.iter_mut().zip(signers) {
         match signer {
-            Some(Signer::Proven(signer)) => certificate.signed_by = Some(signer),
+            Some(Signer::Verified(signer)) => certificate.signed_by = Some(signer),
             Some(Signer::Unchecked(signer)) => certificate.unchecked_signer = Some(signer),
             None => {}
         }
@@ -70,18 +70,22 @@ pub(super) fn join(links: &mut [Link]) {
 
 /// The fingerprint of a signer.
 enum Signer {
-    Proven(String),
+    /// Its key made the signature.
+    Verified(String),
+    /// Its name and key id fit, but the signature cannot be checked.
     Unchecked(String),
 }
 
-/// Finds the signer among the certificates that are `named` like the issuer.
-fn signer(link: &Link, named: &[&Link]) -> Option<Signer> {
-    let fitting = named.iter().take(MAX_COMPARED).filter(|signer| !signer.is_stranger_to(link));
+/// Finds the signer of `link` among the certificates that have the name of its issuer. If no
+/// signature can be checked, it prefers the certificate itself, and otherwise takes the first.
+fn find_signer(link: &Link, same_name: &[&Link]) -> Option<Signer> {
+    let candidates =
+        same_name.iter().take(MAX_COMPARED).filter(|signer| !signer.has_other_key_id(link));
     let mut unchecked = None;
-    for signer in fitting.take(MAX_TRIED) {
+    for signer in candidates.take(MAX_TRIED) {
         let fingerprint = || signer.certificate.fingerprint.clone();
         match has_signed(signer, link) {
-            Some(true) => return Some(Signer::Proven(fingerprint())),
+            Some(true) => return Some(Signer::Verified(fingerprint())),
             None if unchecked.is_none() || signer.der == link.der => {
                 unchecked = Some(fingerprint())
             }
@@ -91,11 +95,14 @@ fn signer(link: &Link, named: &[&Link]) -> Option<Signer> {
     unchecked.map(Signer::Unchecked)
 }
 
-/// Returns whether the key of `signer` made the signature, or `None` if the algorithm is not supported.
+/// Returns whether the key of `signer` made the signature, or `None` if the algorithm is not
+/// supported.
 fn has_signed(signer: &Link, link: &Link) -> Option<bool> {
     let key = signer.decoded.tbs_certificate().subject_public_key_info();
     let curve = key.algorithm.parameters.as_ref().and_then(|curve| curve.decode_as().ok());
     let algorithm = algorithm(link.decoded.signature_algorithm().oid, curve)?;
+
+    // The signature covers `tbsCertificate`, the first element of the certificate.
     let signed = SliceReader::new(&link.der)
         .and_then(|mut reader| {
             reader.sequence(|reader| {
@@ -111,6 +118,7 @@ fn has_signed(signer: &Link, link: &Link) -> Option<bool> {
     Some(key.verify(signed, link.decoded.signature().as_bytes()?).is_ok())
 }
 
+/// Returns ring's verifier for a signature algorithm and the signer's curve, if it has one.
 fn algorithm(
     signature: ObjectIdentifier,
     curve: Option<ObjectIdentifier>,

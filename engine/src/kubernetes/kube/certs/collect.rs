@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use super::{
     Certificate, Signer, Validity,
     chain::{self, Link},
-    find::{Block, blocks},
+    find::{Block, for_each_block},
     signers::Signers,
     uses::Uses,
 };
 use crate::base::collections::StableSort;
 use crate::kubernetes::kube::Object;
 
-/// Maximum length of a name in a place, in characters. Hostile objects have long names, and many certificates.
-const LONGEST_NAME: usize = 1000;
+/// Maximum length of a name in a place, in characters. Hostile objects have long names, and many
+/// certificates.
+const MAX_NAME_CHARS: usize = 1000;
 
 /// The certificates of many objects, without duplicates.
 #[derive(Default)]
@@ -30,9 +31,9 @@ impl Certificates {
     pub fn add(&mut self, object: &Object) {
         self.uses.add(object);
         self.signers.add(object);
-        let name = name(object);
-        blocks(object, &mut |Block { label, der, field }| {
-            let place = || place(&name, field);
+        let name = object_name(object);
+        for_each_block(object, &mut |Block { label, der, field }| {
+            let place = || format_place(&name, field);
             match (label, Link::parse(der)) {
                 ("" | "CERTIFICATE" | "TRUSTED CERTIFICATE" | "X509 CERTIFICATE", Some(link)) => {
                     let fingerprint = link.certificate.fingerprint.clone();
@@ -54,16 +55,18 @@ impl Certificates {
         &self.unreadable
     }
 
-    /// Returns the keys that sign service account tokens, as far as they can be derived from the objects.
+    /// Returns the keys that sign service account tokens, as far as they can be derived from the
+    /// objects.
     pub fn signers(&self) -> Vec<Signer> {
         self.signers.list()
     }
 
-    /// Returns the certificates, ordered by the end of their validity, with their signers and users. `now` is in
-    /// seconds since 1970. A certificate that expires within `soon` seconds counts as expiring.
+    /// Returns the certificates, ordered by the end of their validity, with their signers and
+    /// users. `now` is in seconds since 1970. A certificate that expires within `soon` seconds
+    /// counts as expiring.
     pub fn finish(self, now: u64, soon: u64) -> Vec<Certificate> {
         let mut links: Vec<Link> = self.links.into_values().collect();
-        chain::join(&mut links);
+        chain::set_signers(&mut links);
         let mut found: Vec<_> = links.into_iter().map(|link| link.certificate).collect();
         for certificate in &mut found {
             certificate.used_by = self.uses.of(certificate);
@@ -78,17 +81,19 @@ impl Certificates {
     }
 }
 
-/// Formats the place of a certificate: `Secret/shop/tls data["tls.crt"]`. Shortens long names first.
-fn place(object: &str, field: &str) -> String {
-    let [object, field] = [object, field].map(|name| match name.char_indices().nth(LONGEST_NAME) {
-        Some((end, _)) => (name.get(..end).unwrap_or_default(), "..."),
-        None => (name, ""),
-    });
+/// Formats the place of a certificate: `Secret/shop/tls data["tls.crt"]`. Shortens long names
+/// first.
+fn format_place(object: &str, field: &str) -> String {
+    let [object, field] =
+        [object, field].map(|name| match name.char_indices().nth(MAX_NAME_CHARS) {
+            Some((end, _)) => (name.get(..end).unwrap_or_default(), "..."),
+            None => (name, ""),
+        });
     format!("{}{} {}{}", object.0, object.1, field.0, field.1)
 }
 
 /// Formats the name of an object: `Secret/shop/tls`, `APIService/v1.apps`.
-pub(super) fn name(object: &Object) -> String {
+pub(super) fn object_name(object: &Object) -> String {
     match object.namespace() {
         "" => format!("{}/{}", object.kind(), object.name()),
         namespace => format!("{}/{namespace}/{}", object.kind(), object.name()),

@@ -1,7 +1,8 @@
 //! Finds certificates in stored objects, and determines their signers and users.
 //!
-//! [`Certificates::add`] searches all text of an object for PEM and DER, including base64-encoded data as in
-//! kubeconfigs. Private keys are skipped and never stored. Start reading at [`Certificates`].
+//! [`Certificates::add`] searches all text of an object for PEM and DER, including base64-encoded
+//! data as in kubeconfigs. Private keys are skipped and never stored. Start reading at
+//! [`Certificates`].
 
 mod certificate;
 mod chain;

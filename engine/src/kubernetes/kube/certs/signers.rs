@@ -1,5 +1,5 @@
-//! Finds the keys that sign service account tokens. API servers read them from files, but tokens in Secrets and
-//! stored public keys give evidence of them.
+//! Finds the keys that sign service account tokens. API servers read them from files, but tokens in
+//! Secrets and stored public keys give evidence of them.
 
 use std::collections::BTreeMap;
 
@@ -28,18 +28,19 @@ pub struct Signer {
     pub places: Vec<String>,
 }
 
+/// The signing keys by their ids.
 #[derive(Default)]
 pub(super) struct Signers(BTreeMap<String, Signer>);
 
 impl Signers {
-    /// Adds the token of a Secret, if it has one.
+    /// If `object` is a Secret with a service account token, counts the token for its key.
     pub(super) fn add(&mut self, object: &Object) {
         let json = object.json();
         if object.kind() == "Secret"
             && json.get("type").and_then(Value::as_str)
                 == Some("kubernetes.io/service-account-token")
             && let Some(key_id) =
-                json.pointer("/data/token").and_then(Value::as_str).and_then(signer)
+                json.pointer("/data/token").and_then(Value::as_str).and_then(token_key_id)
         {
             self.entry(key_id).tokens += 1;
         }
@@ -49,7 +50,7 @@ impl Signers {
     pub(super) fn add_key(&mut self, der: &[u8], place: String) {
         if let Ok(key) = SubjectPublicKeyInfoOwned::from_der(der) {
             let signer = self.entry(URL_SAFE_NO_PAD.encode(Sha256::digest(der)));
-            signer.key = Some(certificate::key(&key));
+            signer.key = Some(certificate::describe_key(&key));
             signer.places.push(place);
         }
     }
@@ -65,7 +66,7 @@ impl Signers {
 }
 
 /// Returns the id of the key that signed a token, from the token's header.
-fn signer(token: &str) -> Option<String> {
+fn token_key_id(token: &str) -> Option<String> {
     let token = BASE64.decode(token).ok()?;
     let header = token.split(|byte| *byte == b'.').next()?;
     let header: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(header).ok()?).ok()?;

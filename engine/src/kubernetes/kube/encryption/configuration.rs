@@ -10,7 +10,7 @@ use base64::{
 use super::{cipher::Cipher, fields::Field};
 use crate::kubernetes::yaml;
 
-/// Decodes base64 as Go does, which ignores the bits that the last character has too many.
+/// Decodes base64 as Go does, which ignores the surplus bits of the last character.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
@@ -20,7 +20,8 @@ pub struct Configuration {
     rules: Vec<Rule>,
 }
 
-/// The providers for some resources. The first provider is used for writing, and all of them for reading.
+/// The providers for some resources. The first provider is used for writing, and all of them for
+/// reading.
 #[derive(Clone, Debug)]
 struct Rule {
     resources: Vec<Pattern>,
@@ -34,6 +35,7 @@ struct Pattern {
     group: String,
 }
 
+/// One way to encrypt and decrypt objects.
 #[derive(Clone, Debug)]
 pub(super) enum Provider {
     /// Stores objects unencrypted.
@@ -44,6 +46,7 @@ pub(super) enum Provider {
     Kms { name: String, version: String },
 }
 
+/// A key of a provider. Encrypted values refer to it by its name.
 #[derive(Clone)]
 pub(super) struct Key {
     pub(super) name: String,
@@ -57,7 +60,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Why a configuration is invalid.
+/// The reason why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigurationError {
@@ -81,8 +84,8 @@ pub enum ConfigurationError {
 }
 
 impl Configuration {
-    /// Parses a configuration in YAML or JSON: `apiserver.config.k8s.io/v1`, or the `EncryptionConfig` of Kubernetes
-    /// before 1.13.
+    /// Parses a configuration in YAML or JSON: `apiserver.config.k8s.io/v1`, or the
+    /// `EncryptionConfig` of Kubernetes before 1.13.
     ///
     /// # Errors
     /// If an API server would reject the file. No error contains a key.
@@ -94,20 +97,20 @@ impl Configuration {
             return Err(ConfigurationError::Kind { found: kind.to_owned() });
         }
         let rules = file.get("resources").entries()?;
-        Ok(Self { rules: rules.iter().map(rule).collect::<Result<_, _>>()? })
+        Ok(Self { rules: rules.iter().map(parse_rule).collect::<Result<_, _>>()? })
     }
 
-    /// Returns the providers that an API server uses for a resource, in order: those of the rules for this resource,
-    /// or else for its group, or else for everything. Returns none if no rule matches; objects are then stored
-    /// unencrypted.
+    /// Returns the providers that an API server uses for a resource, in order: those of the rules
+    /// for this resource, or else for its group, or else for everything. Returns none if no rule
+    /// matches; objects are then stored unencrypted.
     pub(super) fn providers(&self, group: &str, resource: &str) -> Vec<&Provider> {
         let patterns = [(resource, group), ("*", group), ("*", "*")];
-        let of = |(resource, group): (&str, &str)| -> Vec<&Provider> {
-            let fits = |known: &Pattern| known.resource == resource && known.group == group;
+        let providers_for = |(resource, group): (&str, &str)| -> Vec<&Provider> {
+            let fits = |pattern: &Pattern| pattern.resource == resource && pattern.group == group;
             let rules = self.rules.iter().filter(|rule| rule.resources.iter().any(fits));
             rules.flat_map(|rule| &rule.providers).collect()
         };
-        patterns.into_iter().map(of).find(|found| !found.is_empty()).unwrap_or_default()
+        patterns.into_iter().map(providers_for).find(|found| !found.is_empty()).unwrap_or_default()
     }
 
     /// Returns the providers of all rules.
@@ -116,30 +119,32 @@ impl Configuration {
     }
 }
 
-fn pattern(field: &Field<'_>) -> Result<Pattern, ConfigurationError> {
+/// Parses `RESOURCE.GROUP`. Without a dot, the resource is in the core group.
+fn parse_pattern(field: &Field<'_>) -> Result<Pattern, ConfigurationError> {
     let text = field.text()?;
     let (resource, group) = text.split_once('.').unwrap_or((text, ""));
     Ok(Pattern { resource: resource.to_owned(), group: group.to_owned() })
 }
 
-fn rule(rule: &Field<'_>) -> Result<Rule, ConfigurationError> {
+fn parse_rule(rule: &Field<'_>) -> Result<Rule, ConfigurationError> {
     Ok(Rule {
         resources: rule
             .get("resources")
             .entries()?
             .iter()
-            .map(pattern)
+            .map(parse_pattern)
             .collect::<Result<_, _>>()?,
         providers: rule
             .get("providers")
             .entries()?
             .iter()
-            .map(provider)
+            .map(parse_provider)
             .collect::<Result<_, _>>()?,
     })
 }
 
-fn provider(provider: &Field<'_>) -> Result<Provider, ConfigurationError> {
+/// Parses an entry of `providers`, which must name exactly one kind of provider.
+fn parse_provider(provider: &Field<'_>) -> Result<Provider, ConfigurationError> {
     let (identity, kms) = (provider.get("identity"), provider.get("kms"));
     let ciphers = Cipher::ALL.map(|cipher| (cipher, provider.get(cipher.name())));
     let ciphers: Vec<_> = ciphers.iter().filter(|(_, field)| field.is_present()).collect();
@@ -151,14 +156,16 @@ fn provider(provider: &Field<'_>) -> Result<Provider, ConfigurationError> {
         }),
         (false, false, [(cipher, field)]) => {
             let keys = field.get("keys").entries()?;
-            let keys = keys.iter().map(|field| key(*cipher, field)).collect::<Result<_, _>>()?;
+            let keys =
+                keys.iter().map(|field| parse_key(*cipher, field)).collect::<Result<_, _>>()?;
             Ok(Provider::Keys(*cipher, keys))
         }
         _ => Err(provider.wrong("one of identity, aescbc, aesgcm, secretbox, kms")),
     }
 }
 
-fn key(cipher: Cipher, field: &Field<'_>) -> Result<Key, ConfigurationError> {
+/// Parses an entry of `keys`, and checks that its length fits `cipher`.
+fn parse_key(cipher: Cipher, field: &Field<'_>) -> Result<Key, ConfigurationError> {
     let name = field.get("name").text()?.to_owned();
     let field = field.get("secret");
     // Go skips line ends, such as the one after `secret: |`.
