@@ -8,7 +8,14 @@ use serde_json::{Map, Value};
 use super::{
     Error, Object,
     part::Part,
-    special::ZERO_TIME,
+    protobuf::{
+        ENVELOPE_CONTENT_TYPE, ENVELOPE_ENCODING, ENVELOPE_RAW, ENVELOPE_TYPE_META, MAP_KEY,
+        MAP_VALUE, TYPE_API_VERSION, TYPE_KIND,
+    },
+    special::{
+        INT_OR_STRING_NUMBER, INT_OR_STRING_TEXT, INT_OR_STRING_TYPE, SINGLE_FIELD, TIME_NANOS,
+        TIME_SECONDS, ZERO_TIME,
+    },
     types::{Count, Empty, Field, Kind, Message, Types},
 };
 use crate::{base::time::Time, formats::protobuf::BYTES};
@@ -36,18 +43,18 @@ impl Version {
     pub fn encode(&self, object: &Object) -> Option<Vec<u8>> {
         let message = self.0.kind(object.api_version(), object.kind())?;
         let mut type_meta = Vec::new();
-        put_bytes(1, object.api_version().as_bytes(), &mut type_meta);
-        put_bytes(2, object.kind().as_bytes(), &mut type_meta);
+        put_bytes(TYPE_API_VERSION, object.api_version().as_bytes(), &mut type_meta);
+        put_bytes(TYPE_KIND, object.kind().as_bytes(), &mut type_meta);
         let mut fields = Vec::new();
         self.encode_message(message, object.json().as_object()?, &mut fields)?;
 
         // The object is wrapped in a `runtime.Unknown`.
         let mut value = b"k8s\0".to_vec();
-        put_bytes(1, &type_meta, &mut value);
-        put_bytes(2, &fields, &mut value);
+        put_bytes(ENVELOPE_TYPE_META, &type_meta, &mut value);
+        put_bytes(ENVELOPE_RAW, &fields, &mut value);
         // The encoding and the content type are always empty.
-        put_bytes(3, b"", &mut value);
-        put_bytes(4, b"", &mut value);
+        put_bytes(ENVELOPE_ENCODING, b"", &mut value);
+        put_bytes(ENVELOPE_CONTENT_TYPE, b"", &mut value);
         Some(value)
     }
 
@@ -89,9 +96,9 @@ impl Version {
                 Count::Map => {
                     for (name, item) in value.as_object().into_iter().flatten() {
                         let mut entry = Vec::new();
-                        put_bytes(1, name.as_bytes(), &mut entry);
+                        put_bytes(MAP_KEY, name.as_bytes(), &mut entry);
                         if field.kind != Kind::Bytes || !item.is_null() {
-                            self.encode_value(field, 2, item, &mut entry)?;
+                            self.encode_value(field, MAP_VALUE, item, &mut entry)?;
                         }
                         put_bytes(field.number, &entry, out);
                     }
@@ -139,17 +146,23 @@ impl Version {
             Kind::Time | Kind::MicroTime => {
                 // Count from the year 1, because 64 bits of nanoseconds only reach the year 2262.
                 let since_zero = Time::parse(text())?.since(Time::from_seconds(ZERO_TIME));
-                put_integer(1, i64::try_from(since_zero.as_secs()).ok()? + ZERO_TIME, &mut inner);
-                put_integer(2, since_zero.subsec_nanos().into(), &mut inner);
+                put_integer(
+                    TIME_SECONDS,
+                    i64::try_from(since_zero.as_secs()).ok()? + ZERO_TIME,
+                    &mut inner,
+                );
+                put_integer(TIME_NANOS, since_zero.subsec_nanos().into(), &mut inner);
             }
-            Kind::Quantity => put_bytes(1, value.as_str().unwrap_or("0").as_bytes(), &mut inner),
+            Kind::Quantity => {
+                put_bytes(SINGLE_FIELD, value.as_str().unwrap_or("0").as_bytes(), &mut inner)
+            }
             Kind::IntOrString => {
-                put_integer(1, value.is_string().into(), &mut inner);
-                put_integer(2, value.as_i64().unwrap_or_default(), &mut inner);
-                put_bytes(3, text().as_bytes(), &mut inner);
+                put_integer(INT_OR_STRING_TYPE, value.is_string().into(), &mut inner);
+                put_integer(INT_OR_STRING_NUMBER, value.as_i64().unwrap_or_default(), &mut inner);
+                put_bytes(INT_OR_STRING_TEXT, text().as_bytes(), &mut inner);
             }
             Kind::Json if value.is_null() => {}
-            Kind::Json => put_bytes(1, &serde_json::to_vec(value).ok()?, &mut inner),
+            Kind::Json => put_bytes(SINGLE_FIELD, &serde_json::to_vec(value).ok()?, &mut inner),
         }
         put_bytes(number, &inner, out);
         Some(())

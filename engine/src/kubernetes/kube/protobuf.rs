@@ -25,6 +25,20 @@ const MAX_VALUES: usize = 1_000_000;
 /// can have long paths.
 const MAX_UNKNOWN: usize = 1000;
 
+// The field numbers of `runtime.Unknown`.
+pub(super) const ENVELOPE_TYPE_META: u32 = 1;
+pub(super) const ENVELOPE_RAW: u32 = 2;
+pub(super) const ENVELOPE_ENCODING: u32 = 3;
+pub(super) const ENVELOPE_CONTENT_TYPE: u32 = 4;
+// The field numbers of `runtime.TypeMeta`.
+pub(super) const TYPE_API_VERSION: u32 = 1;
+pub(super) const TYPE_KIND: u32 = 2;
+// The field numbers of an entry of a map.
+pub(super) const MAP_KEY: u32 = 1;
+pub(super) const MAP_VALUE: u32 = 2;
+/// The field in which stored kinds have their metadata.
+const OBJECT_METADATA: u32 = 1;
+
 /// Decodes messages with the types of one version.
 pub(super) struct Decoder<'t> {
     types: &'t Types,
@@ -106,8 +120,7 @@ impl<'t> Decoder<'t> {
         Ok(object.into_node())
     }
 
-    /// Decodes a `runtime.Unknown`, whose field 1 is the `TypeMeta`. Unexpected fields are added to
-    /// `object` as unknown fields.
+    /// Decodes a `runtime.Unknown`. Unexpected fields are added to `object` as unknown fields.
     fn decode_envelope<'a>(
         &mut self,
         mut reader: Reader<'a>,
@@ -117,19 +130,23 @@ impl<'t> Decoder<'t> {
         let mut envelope = Envelope::default();
         while let Some(field) = reader.next()? {
             match (field.number, field.stored) {
-                (1, Stored::Bytes(mut inner)) => {
+                (ENVELOPE_TYPE_META, Stored::Bytes(mut inner)) => {
                     while let Some(field) = inner.next()? {
                         match (field.number, field.stored) {
-                            (1, Stored::Bytes(text)) => envelope.api_version = lossy_text(text),
-                            (2, Stored::Bytes(text)) => envelope.kind = lossy_text(text),
+                            (TYPE_API_VERSION, Stored::Bytes(text)) => {
+                                envelope.api_version = lossy_text(text)
+                            }
+                            (TYPE_KIND, Stored::Bytes(text)) => envelope.kind = lossy_text(text),
                             _ => self.add_unknown_field(field, root, object),
                         }
                     }
                 }
-                (2, Stored::Bytes(inner)) => envelope.object = Some(inner),
-                // The encoding, which Kubernetes leaves empty.
-                (3, Stored::Bytes(inner)) if inner.bytes().is_empty() => {}
-                (4, Stored::Bytes(text)) => envelope.content_type = lossy_text(text),
+                (ENVELOPE_RAW, Stored::Bytes(inner)) => envelope.object = Some(inner),
+                // Kubernetes leaves the encoding empty.
+                (ENVELOPE_ENCODING, Stored::Bytes(inner)) if inner.bytes().is_empty() => {}
+                (ENVELOPE_CONTENT_TYPE, Stored::Bytes(text)) => {
+                    envelope.content_type = lossy_text(text)
+                }
                 _ => self.add_unknown_field(field, root, object),
             }
         }
@@ -147,8 +164,8 @@ impl<'t> Decoder<'t> {
     ) -> Result<(), Error> {
         while let Some(field) = reader.next()? {
             match (field.number, part.field("metadata")) {
-                (1, None) => {}
-                (1, Some(part)) => {
+                (OBJECT_METADATA, None) => {}
+                (OBJECT_METADATA, Some(part)) => {
                     let name = self.types.name("metadata");
                     let name = name.filter(|name| object.get_mut(*name).is_none());
                     let metadata = self.decode_metadata(field.stored, part, root.child("metadata"));
@@ -308,8 +325,8 @@ impl<'t> Decoder<'t> {
         Ok(fits)
     }
 
-    /// Decodes an entry of a map, which is a message with the name in field 1 and the value in
-    /// field 2. A map is always decoded whole. Returns `None` if the entry does not match its type.
+    /// Decodes an entry of a map, which is a message with a key and a value. A map is always
+    /// decoded whole. Returns `None` if the entry does not match its type.
     fn decode_map_entry<'a>(
         &mut self,
         kind: Kind,
@@ -319,10 +336,10 @@ impl<'t> Decoder<'t> {
         let (mut key, mut value) = (None, None);
         while let Some(field) = entry.next()? {
             match (field.number, field.stored) {
-                (1, Stored::Bytes(text)) if key.is_none() => {
+                (MAP_KEY, Stored::Bytes(text)) if key.is_none() => {
                     key = Some(self.decode_text(text, path))
                 }
-                (2, stored) if value.is_none() => {
+                (MAP_VALUE, stored) if value.is_none() => {
                     value = self.decode_value(kind, stored, Part::ALL, path)?;
                     if value.is_none() {
                         return Ok(None);

@@ -14,6 +14,16 @@ use crate::{
 pub(super) const ZERO_TIME: i64 = -62_135_596_800;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
+// The field numbers of `Time` and `MicroTime`.
+pub(super) const TIME_SECONDS: u32 = 1;
+pub(super) const TIME_NANOS: u32 = 2;
+// The field numbers of `IntOrString`.
+pub(super) const INT_OR_STRING_TYPE: u32 = 1;
+pub(super) const INT_OR_STRING_NUMBER: u32 = 2;
+pub(super) const INT_OR_STRING_TEXT: u32 = 3;
+/// The only field of a quantity, and of a message that holds JSON or CBOR.
+pub(super) const SINGLE_FIELD: u32 = 1;
+
 /// Decodes a message of a special type. Returns `None` if its bytes do not match the type.
 ///
 /// # Errors
@@ -35,14 +45,13 @@ pub(super) fn embedded(message: Reader<'_>) -> Result<Option<Value>, Error> {
     Ok(single_field(message)?.and_then(|text| text.map_or(Some(Value::Null), json::embedded)))
 }
 
-/// Decodes a time: seconds in field 1, nanoseconds in field 2. A message without fields is the zero
-/// time.
+/// Decodes a time. A message without fields is the zero time.
 fn decode_time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Error> {
     let (mut seconds, mut nanos) = (ZERO_TIME, 0);
     while let Some(field) = message.next()? {
         match (field.number, field.stored) {
-            (1, Stored::Integer(value)) => seconds = value.cast_signed(),
-            (2, Stored::Integer(value)) => nanos = value,
+            (TIME_SECONDS, Stored::Integer(value)) => seconds = value.cast_signed(),
+            (TIME_NANOS, Stored::Integer(value)) => nanos = value,
             _ => return Ok(None),
         }
     }
@@ -59,15 +68,16 @@ fn decode_time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'stati
     })
 }
 
-/// Decodes an `IntOrString`. Field 1 says which other field is used: 0 for the number in field 2, 1
-/// for the text in field 3.
+/// Decodes an `IntOrString`. Its type says which field is used: 0 for the number, 1 for the text.
 fn decode_int_or_string(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
     let (mut kind, mut number, mut text) = (0, 0, Cow::Borrowed(""));
     while let Some(field) = message.next()? {
         match (field.number, field.stored) {
-            (1, Stored::Integer(value)) => kind = value,
-            (2, Stored::Integer(value)) => number = value.cast_signed(),
-            (3, Stored::Bytes(value)) => text = String::from_utf8_lossy(value.bytes()),
+            (INT_OR_STRING_TYPE, Stored::Integer(value)) => kind = value,
+            (INT_OR_STRING_NUMBER, Stored::Integer(value)) => number = value.cast_signed(),
+            (INT_OR_STRING_TEXT, Stored::Bytes(value)) => {
+                text = String::from_utf8_lossy(value.bytes())
+            }
             _ => return Ok(None),
         }
     }
@@ -84,7 +94,7 @@ fn single_field(mut message: Reader<'_>) -> Result<Option<Option<&[u8]>>, Error>
     let mut content = None;
     while let Some(field) = message.next()? {
         match (field.number, field.stored, content) {
-            (1, Stored::Bytes(value), None) => content = Some(value.bytes()),
+            (SINGLE_FIELD, Stored::Bytes(value), None) => content = Some(value.bytes()),
             _ => return Ok(None),
         }
     }

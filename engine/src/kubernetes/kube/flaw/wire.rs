@@ -6,6 +6,7 @@ use crate::{
     kubernetes::kube::{
         cbor,
         json::{self, MAX_DEPTH},
+        protobuf::{MAP_KEY, MAP_VALUE},
         types::{Count, Field, Kind, Message, Types},
     },
 };
@@ -77,8 +78,8 @@ fn check_map_entry(kind: Kind, mut reader: Reader<'_>, depth: usize) -> CheckRes
     let mut non_fatal = None;
     while let Some(key) = reader.key()? {
         let kind = match key.number {
-            1 => Kind::Text,
-            2 => kind,
+            MAP_KEY => Kind::Text,
+            MAP_VALUE => kind,
             _ => {
                 skip_unknown(&mut reader, key, &mut non_fatal)?;
                 continue;
