@@ -1,4 +1,4 @@
-//! What only the `etcdsnap` program and its benchmarks need.
+//! Exports the items that only the `etcdsnap` program and its benchmarks need.
 //!
 //! Any release may change these items, so a crate that uses them must pin the engine with `=`.
 

@@ -1,4 +1,5 @@
-//! Reads, verifies, snapshots and restores etcd's bbolt files directly, without etcd and without a network.
+//! Reads, verifies, snapshots and restores etcd's bbolt files directly, without etcd and without a
+//! network.
 //!
 //! # Read keys
 //!
@@ -23,14 +24,15 @@
 //!
 //! [`Reader::open`] loads the whole db into memory, and [`Reader::open_mapped`] maps it.
 //! [`Reader::open_with`] takes the keys for an encrypted backup. `Reader::objects` decodes
-//! Kubernetes objects, and the field `encryption_config` of its options opens encrypted Secrets.
+//! Kubernetes objects, and the field `encryption_config` of its options decrypts Secrets.
 //!
 //! # Save, verify and restore
 //!
 //! [`Reader::save_to`] writes a snapshot to any stream, and [`Reader::from_reader`] opens one.
-//! Saving, verifying and restoring check a snapshot's SHA-256 checksum. A plain snapshot that ends just before its
-//! checksum looks like a db file: `verify` reports [`NoTrailer`](finding::Code::NoTrailer), and
-//! `restore` refuses it unless you set `skip_hash_check`.
+//! Saving, verifying and restoring check a snapshot's SHA-256 checksum. A plain snapshot that ends
+//! just before its checksum looks like a db file: `verify` reports
+//! [`NoTrailer`](finding::Code::NoTrailer), and `restore` refuses it unless you set
+//! `skip_hash_check`.
 //!
 //! ```
 //! # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -61,8 +63,9 @@
 //! the fields. An answer is plain data, which serialises to the JSON of the program. Beside it,
 //! [`Answered`](jobs::Answered) says which state was read, and what that state may lack.
 //!
-//! [`recover`](jobs::recover) builds the best state that the members and backups of a dead cluster give together. By default,
-//! each old voter gets a data dir, and the revision rises by a multiple of 1,000,000,000. `PlainWords` words the advice in the answer.
+//! [`recover`](jobs::recover) combines the members and backups of a dead cluster into the best
+//! possible state. By default, each old voter gets a data dir, and the revision rises by a multiple
+//! of 1,000,000,000. `PlainWords` supplies the wording of the advice in the answer.
 //!
 //! ```no_run
 //! use etcdsnap_engine::{jobs::{PlainWords, recover}, progress::Silent};
@@ -76,11 +79,13 @@
 //! # Ok::<(), etcdsnap_engine::Error>(())
 //! ```
 //!
-//! All work runs in the caller's rayon pool. The library never prints and never exits the process. Every job returns an [`Error`]
-//! with an [`ErrorKind`]. `{error:?}` prints it with its causes, as returning it from `main` does; `{error}` leaves them out.
+//! All work runs in the caller's rayon pool. The library never prints and never exits the process.
+//! Every job returns an [`Error`] with an [`ErrorKind`]. `{error:?}` prints it with its causes, as
+//! returning it from `main` does; `{error}` leaves them out.
 //!
-//! The features `kube` and `zstd` are on by default. `age` and `ssh` add encrypted backups, `archives` those that other programs
-//! packed, `search` the jobs `find` and `trace`, and `html` the report as a page.
+//! The features `kube` and `zstd` are on by default. `age` and `ssh` add encrypted backups, and
+//! `archives` adds backups that other programs packed. `search` adds the jobs `find` and `trace`,
+//! and `html` adds the report as a web page.
 //!
 //! # Below the jobs
 //!
@@ -102,13 +107,13 @@
 //! | [`pb`] | etcd's protobuf messages |
 //! | [`container`] | the compressed snapshot |
 //!
-//! A program that follows the README, the examples or the programs on this page keeps working with the next release, unless the change
-//! log gives an upgrade step. Any other item may change.
+//! A program that follows the README, the examples or the programs on this page keeps working with
+//! the next release, unless the change log gives an upgrade step. Any other item may change.
 
 #![warn(unnameable_types)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// A unit test shares the judge of `tests/draws`, which names the engine as an embedder does.
+// A unit test shares code with `tests/draws`, which refers to the engine by its crate name.
 #[cfg(test)]
 extern crate self as etcdsnap_engine;
 
@@ -170,8 +175,8 @@ pub mod clock {
     pub use crate::input::clock::{Bound, Bounds, Clock, Source, Start};
 }
 
-/// The compressed snapshot: a zstd file in the seekable format, with metadata, checksums and an
-/// index of keys.
+/// Reads and writes the compressed snapshot: a zstd file in the seekable format, with metadata,
+/// checksums and an index of keys.
 ///
 /// `zstd -d` turns it back into the snapshot. [`write`](container::write) creates one, and
 /// [`Container`](container::Container) reads it.
@@ -212,22 +217,22 @@ pub mod kube {
         yaml::Error as YamlError,
     };
 
-    /// The certificates that Kubernetes objects contain.
+    /// Describes the certificates that Kubernetes objects contain.
     pub mod certs {
         pub use crate::kubernetes::kube::certs::{Certificate, Signer, Validity};
     }
 
-    /// The differences between two versions of an object, and their authors.
+    /// Describes the differences between two versions of an object, and their authors.
     pub mod changes {
         pub use crate::kubernetes::kube::changes::{Author, FieldChange, Owned, Shown};
     }
 
-    /// How the API server has encrypted a value.
+    /// Describes how the API server has encrypted a value.
     pub mod encryption {
         pub use crate::kubernetes::kube::encryption::{Refused, State, Storage};
     }
 
-    /// The permissions that roles and their bindings grant.
+    /// Describes the permissions that roles and their bindings grant.
     pub mod rbac {
         pub use crate::kubernetes::kube::rbac::{Grant, Rule};
     }
@@ -281,7 +286,7 @@ pub mod replay {
         membership::Membership, replay,
     };
 
-    /// The keys as a replay reads and changes them.
+    /// Holds the keys that a replay reads and changes.
     pub mod kv {
         pub use crate::input::replay::kv::{Condition, Interval, KeyValues, LeaseKeys, Write};
     }
@@ -321,8 +326,8 @@ pub mod salvage {
     pub use crate::formats::bolt::salvage::Sizing;
 }
 
-/// The rules for a directory of backups: which of them to keep, and how far each one has been
-/// verified.
+/// Defines the rules for a directory of backups: which of them to keep, and how far each one has
+/// been verified.
 pub mod shelf {
     pub use crate::input::shelf::{Age, Note, Policy, Shard, State, Suspect};
 }
@@ -337,7 +342,7 @@ pub mod source {
     pub use crate::base::source::{Access, Change, Error, FaultGuard, Kind, Source};
 }
 
-/// The destinations of the jobs that write files, and the reasons why one is refused.
+/// Describes the destinations of the jobs that write files, and the reasons why one is refused.
 pub mod staging {
     pub use crate::base::staging::{
         Filesystem, IoError, Owner, Refusal, Space, SpaceError, Staged, Target, TargetError,
@@ -349,7 +354,7 @@ pub mod start_command {
     pub use crate::recovery::start_command::{Node, Start};
 }
 
-/// The hash that etcdutl prints for a snapshot, which does not depend on its pages.
+/// Computes the hash that etcdutl prints for a snapshot, which does not depend on its pages.
 pub mod status_hash {
     pub use crate::keyspace::status_hash::status_hash;
 }
