@@ -63,7 +63,7 @@ impl Context {
 
     /// Reports which WAL entries the state contains, and whether a running server may change it.
     pub fn say_state(&self, state: &StateRead) {
-        self.say_state_as(state, None);
+        self.say_named_state(state, None);
     }
 
     /// Reports the states of a comparison. If they come from different inputs, each line names its
@@ -72,13 +72,13 @@ impl Context {
         for state in states {
             let is_one_input = states.iter().all(|other| other.path == state.path);
             let name = output::escape(&state.path.display().to_string());
-            self.say_state_as(state, if is_one_input { None } else { Some(&name) });
+            self.say_named_state(state, if is_one_input { None } else { Some(&name) });
         }
     }
 
     /// Reports one state, and records its damage and gaps for the exit code and for later messages.
     /// With the name of an `input`, each line has that name after its label.
-    pub fn say_state_as(&self, state: &StateRead, input: Option<&str>) {
+    pub fn say_named_state(&self, state: &StateRead, input: Option<&str>) {
         if state.running {
             self.warn(&format!("warning: {}: {}", state.path.display(), output::running_server()));
         }

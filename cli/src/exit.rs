@@ -194,7 +194,7 @@ pub fn usage(error: &clap::Error) -> ExitCode {
         None if has_control_character && error.use_stderr() => error.to_string(),
         None => error.exit(),
     };
-    text.lines().for_each(|line| say_whole(&output::escape(line)));
+    text.lines().for_each(|line| say_unwrapped(&output::escape(line)));
     Exit::Failure.into()
 }
 
@@ -230,7 +230,7 @@ pub fn engine_sentence(error: &Error) -> String {
 pub fn with_hint(text: String, fault: Option<SystemFault>, next: Option<Hint>) -> String {
     let advice = match (fault, next) {
         // The engine's advice about a changing file is more specific.
-        (None | Some(SystemFault::FileChanged), Some(next)) => Some(hint::said(next)),
+        (None | Some(SystemFault::FileChanged), Some(next)) => Some(hint::advice(next)),
         _ => fault.and_then(hint::of_fault).map(str::to_owned),
     };
     match advice {
@@ -250,7 +250,7 @@ pub fn say(line: &str) {
 }
 
 /// Prints a line on standard error without wrapping it, for commands to paste and rows of a list.
-pub fn say_whole(line: &str) {
+pub fn say_unwrapped(line: &str) {
     output::notice(&format!("{line}\n"));
 }
 

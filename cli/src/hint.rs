@@ -15,7 +15,7 @@ const ORPHANS: &str = "pass --orphan-leases with keep (etcd logs an error for ea
                        --orphan-leases keep --dry-run -w json";
 
 /// Returns the advice for `hint`, which follows an error after a semicolon.
-pub fn said(hint: Hint) -> String {
+pub fn advice(hint: Hint) -> String {
     match hint {
         Hint::Salvage | Hint::CheckAndSalvage | Hint::VerifyAndSalvage => SALVAGE.to_owned(),
         Hint::WrongDigest => "use another backup, or add --skip-hash-check and review the objects before you apply them".to_owned(),
@@ -103,7 +103,7 @@ pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
 }
 
 /// Returns the flags or commands that do what the message of a finding with this `code` suggests.
-pub fn ways(code: Code) -> &'static [&'static str] {
+pub fn remedies(code: Code) -> &'static [&'static str] {
     match code {
         Code::AuthEnabled => &["--disable-auth"],
         Code::Downgrade => &["restore --cancel-downgrade"],

@@ -57,7 +57,7 @@ pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     }
     #[cfg(feature = "stores")]
     {
-        unpacking.stores = Some(stores(global, ui.stop_of_transfers()));
+        unpacking.stores = Some(stores(global, ui.transfer_stop_flag()));
     }
     Ok(unpacking)
 }
@@ -98,7 +98,7 @@ pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
 
 /// Returns the options for a job that selects the revision itself, from the moment in its options.
 pub fn at_moment(context: &Context, args: &InputAt) -> Result<Options> {
-    say_understood(context, args.when.at);
+    say_assumed_zone(context, args.when.at);
     let mut options = options(context, &args.input.reading)?;
     options.moment = args.when.moment();
     Ok(options)
@@ -149,16 +149,16 @@ fn selected_revision(
 ) -> Result<i64> {
     let Some(moment) = (When { rev, at }).moment() else { return Ok(0) };
     // This comes first, because a wrong zone explains why no revision is found.
-    say_understood(context, at);
+    say_assumed_zone(context, at);
     let selected = select(path, reading, moment, &context.ui)?;
-    say_chosen(context, at, selected.at, LEFT_OUT);
+    say_chosen_revision(context, at, selected.at, LEFT_OUT);
     *reading = selected.reading;
     Ok(selected.revision)
 }
 
 /// Returns the time of `--since`, and the end of the period, which is `--until` or else `at`.
 pub fn period(context: &Context, period: Period, at: At) -> Result<(Option<Time>, At)> {
-    say_understood(context, At { at: period.since, before: None });
+    say_assumed_zone(context, At { at: period.since, before: None });
     let (since, at) = (period.since.map(|it| it.time), At { at: period.until.or(at.at), ..at });
     if let Some((since, end)) = since.zip(at.at.or(at.before)) {
         ensure!(
@@ -185,7 +185,7 @@ pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
     // earlier.
     let from = from.map(|from| When { at: At { at: None, before: from.at.at }, ..from });
     let sides = [from, *to].map(Option::unwrap_or_default);
-    sides.iter().for_each(|side| say_understood(context, side.at));
+    sides.iter().for_each(|side| say_assumed_zone(context, side.at));
     let found = diff_options.select(
         before,
         after.as_deref(),
@@ -193,13 +193,13 @@ pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
         &context.ui,
     )?;
     for (side, found) in sides.iter().zip(found) {
-        say_chosen(context, side.at, found, "uncertain, but compared");
+        say_chosen_revision(context, side.at, found, "uncertain, but compared");
     }
     Ok(diff_options)
 }
 
 /// Prints the time zone that was assumed.
-pub fn say_understood(context: &Context, at: At) {
+pub fn say_assumed_zone(context: &Context, at: At) {
     at.at.or(at.before).and_then(|moment| moment.zone_note).inspect(|line| context.warn(line));
 }
 
@@ -208,7 +208,12 @@ pub const LEFT_OUT: &str = "left out";
 
 /// Prints which revision stands for the time of `at`. Later revisions may also have been written
 /// before that time, and `treatment` says what the command does with them, such as [`LEFT_OUT`].
-pub fn say_chosen(context: &Context, at: At, found: Option<ChosenRevision>, treatment: &str) {
+pub fn say_chosen_revision(
+    context: &Context,
+    at: At,
+    found: Option<ChosenRevision>,
+    treatment: &str,
+) {
     let (Some(moment), Some(found)) = (at.at.or(at.before), found) else { return };
     let preposition = if at.before.is_some() { "before" } else { "at" };
     describe_revision(&found, (preposition, treatment), moment.time)

@@ -163,8 +163,9 @@ impl Request {
         self
     }
 
-    /// Copies the listed `flags` from `typed`, and the global flags that open its inputs, but not those
-    /// that only affect how it runs or prints. Skips flags that this request has or does not accept.
+    /// Copies the listed `flags` from `typed`, and the global flags that open its inputs, but not
+    /// those that only affect how it runs or prints. Skips flags that this request has or does not
+    /// accept.
     pub fn keeping(mut self, typed: &Self, flags: &[&str]) -> Self {
         let is_kept = |name: &str| {
             let opens_input = |flag: &Arg| {

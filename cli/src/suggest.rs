@@ -191,7 +191,7 @@ fn recover_request(request: &Request, path: &Path) -> Request {
 
 /// Returns this command line with one node's `flags` instead of `--plan-from`. It is never a dry
 /// run, and `--rev` replaces a time.
-pub fn current_command_with_node_flags(flags: &[(&str, &String)]) -> String {
+pub fn with_node_flags(flags: &[(&str, &String)]) -> String {
     let mut request = Request::of_process().without(&["--plan-from", "--dry-run"]);
     if flags.iter().any(|(flag, _)| *flag == "--rev") {
         request = request.without(&["--at", "--before"]);

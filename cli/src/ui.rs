@@ -145,7 +145,7 @@ impl Ui {
 
     /// Returns the flag that a signal sets to cancel the requests to object stores.
     #[cfg(feature = "stores")]
-    pub fn stop_of_transfers(&self) -> Arc<AtomicBool> {
+    pub fn transfer_stop_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.stops_transfers)
     }
 

@@ -106,7 +106,7 @@ pub mod url {
 
 pub mod writing {
     pub use crate::jobs::writing::{
-        OutputKind, apart, file_target, require_replaceable, sources, target,
+        OutputKind, file_target, require_outside_input, require_replaceable, sources, target,
     };
 }
 

@@ -164,7 +164,7 @@ impl Connection {
     /// # Errors
     /// If the command only reads files, so that the user could wrongly believe that it asks a
     /// server.
-    pub fn decide(&self, command: &Command) -> Result<Option<String>> {
+    pub fn check_use(&self, command: &Command) -> Result<Option<String>> {
         let Some((first_flag, _)) = self.given.first() else { return Ok(None) };
         match command {
             Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => match save.source()? {

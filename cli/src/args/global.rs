@@ -51,7 +51,7 @@ pub struct Global {
 
 impl Global {
     /// Returns the flags that another command needs to open the same inputs.
-    pub fn opening(&self) -> Vec<OsString> {
+    pub fn input_flags(&self) -> Vec<OsString> {
         let identities =
             self.identity.iter().map(|file| ("--identity", shell::operand(file).into_owned()));
         let entry = self

@@ -21,7 +21,7 @@ use etcdsnap_engine::{
 
 use super::{
     Context,
-    deletion::Lost,
+    deletion::MissingKeys,
     no_match::NoMatch,
     past::{self, Row, Rows, number},
     traced,
@@ -54,8 +54,12 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
         input::last_revision(context, path, &mut options.reading, (args.rev, at), args.past)?;
     (options.no_values, options.no_secrets) = (omits_values(format, values), !values.values);
 
-    let lost =
-        Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
+    let lost = MissingKeys {
+        context,
+        path,
+        which: &Which::Key(options.key.clone()),
+        reading: &options.reading,
+    };
     let answered = context.with_input_notes_printed(
         key_history::history(path, &options, &context.ui)
             .inspect_err(|error| lost.after_error(error))?,

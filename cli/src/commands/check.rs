@@ -35,7 +35,7 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
         Format::Simple => {
             // These lines have bbolt's format, which lacks the finding codes, because scripts parse
             // them.
-            output::unnamed(report.findings.iter().map(|finding| finding.code));
+            output::record_omitted_codes(report.findings.iter().map(|finding| finding.code));
             let lines = report.findings.iter().map(|finding| escape(&finding.message) + "\n");
             let summary = match report.damage() {
                 0 => "OK\n".to_owned(),

@@ -25,23 +25,23 @@ use etcdsnap_engine::{
 
 use super::Context;
 use crate::{
-    exit::say_whole,
+    exit::say_unwrapped,
     output::{NO_COMMAND, interval, is_argument, is_operand, shown_key, visible},
 };
 
 /// The keys that a command did not find, and the input in which to search for their deletion. The
 /// search only adds advice, so its errors are ignored.
-pub struct Lost<'l> {
+pub struct MissingKeys<'l> {
     pub context: &'l Context,
     pub path: &'l Path,
     pub which: &'l Which,
     pub reading: &'l Options,
 }
 
-impl Lost<'_> {
+impl MissingKeys<'_> {
     /// Reports the deletion of the keys after a command has returned none of them. Returns whether
     /// the keys are known to have existed.
-    pub fn after_nothing(&self, state: &StateRead) -> bool {
+    pub fn after_empty_answer(&self, state: &StateRead) -> bool {
         if state.report.is_some() {
             return self.find_and_report();
         }
@@ -163,7 +163,7 @@ impl Lost<'_> {
             _ => self.put_back_command(&before.which, moment_flags),
         };
         match line {
-            Some(line) => say_whole(&format!("undo: {}", visible(line.as_bytes()))),
+            Some(line) => say_unwrapped(&format!("undo: {}", visible(line.as_bytes()))),
             None => self.context.warn(&format!("note: {NO_COMMAND}")),
         }
     }
@@ -172,8 +172,8 @@ impl Lost<'_> {
     /// name them.
     fn kubectl_command(&self, taken: &Taken) -> Option<String> {
         let mut line = vec![shell::operand(self.path).into_owned()];
-        line.extend(object_words(taken, false)?);
-        line.extend(opening(self.context, self.reading.wal_dir.as_deref()));
+        line.extend(kube_arguments(taken, false)?);
+        line.extend(input_flags(self.context, self.reading.wal_dir.as_deref()));
         Some(format!("etcdsnap kube deleted {} | kubectl create -f -", shell::line(line)))
     }
 
@@ -192,7 +192,7 @@ impl Lost<'_> {
             moment_flags
                 .iter()
                 .map(OsString::from)
-                .chain(opening(self.context, self.reading.wal_dir.as_deref())),
+                .chain(input_flags(self.context, self.reading.wal_dir.as_deref())),
         );
         Some(format!("{} --endpoints URL", shell::line(line)))
     }
@@ -221,7 +221,7 @@ fn describe(found: &Deletion) -> String {
 
 /// Returns the arguments with which a `kube` command prints the objects of `taken` for kubectl, or
 /// `None` if a command line cannot name them.
-pub fn object_words(taken: &Taken, overwrite: bool) -> Option<Vec<OsString>> {
+pub fn kube_arguments(taken: &Taken, overwrite: bool) -> Option<Vec<OsString>> {
     let objects = Vec::from_iter(taken.objects());
     let named = || objects.iter().filter_map(|(_, object)| object.as_ref());
     if !named().all(|object| {
@@ -254,7 +254,7 @@ pub fn object_words(taken: &Taken, overwrite: bool) -> Option<Vec<OsString>> {
 }
 
 /// Returns the flags that another command needs to open the same input.
-pub fn opening(context: &Context, wal_dir: Option<&Path>) -> Vec<OsString> {
+pub fn input_flags(context: &Context, wal_dir: Option<&Path>) -> Vec<OsString> {
     let identities = context.global.identity.iter().map(|file| ["--identity".into(), file.into()]);
     let entry = context.global.entry.iter().map(|name| ["--entry".into(), name.into()]);
     identities

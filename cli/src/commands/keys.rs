@@ -11,7 +11,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, deletion::Lost, no_match::NoMatch, past::number};
+use super::{Context, deletion::MissingKeys, no_match::NoMatch, past::number};
 use crate::{
     args::{Choosing, Format, Get, Input, Keys, Showing},
     exit::{Answer, Exit},
@@ -116,8 +116,12 @@ fn run(
         Format::Table => LongText::table(Table::new(&HEADERS)),
     };
 
-    let lost =
-        Lost { context, path: &input.path, which: &options.which, reading: &options.reading };
+    let lost = MissingKeys {
+        context,
+        path: &input.path,
+        which: &options.which,
+        reading: &options.reading,
+    };
     let answered = context.with_input_notes_printed(
         list_keys(&input.path, &options, &context.ui, render, begin)
             .inspect_err(|error| lost.after_error(error))?,
@@ -125,7 +129,7 @@ fn run(
     say_assumed_keys(context, &assumed_keys.take());
     if answered.answer.head.count == 0 {
         let (revision, state) = (options.revision, &answered.state);
-        let is_explained = revision == 0 && lost.after_nothing(state);
+        let is_explained = revision == 0 && lost.after_empty_answer(state);
         if !is_explained {
             NoMatch { context, path: &input.path, reading: &options.reading, revision, state }
                 .say_no_keys(&options.which);

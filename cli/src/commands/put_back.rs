@@ -61,7 +61,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         (args.overwrite, args.detach_leases, args.dry_run);
     options.quota_bytes = args.quota_backend_bytes;
 
-    let missing_keys = deletion::Lost {
+    let missing_keys = deletion::MissingKeys {
         context,
         path: &args.path,
         which: &options.which,
@@ -74,7 +74,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     let taken = &answered.answer;
     if taken.is_empty() {
         ensure!(!is_dump, "{}: the dump contains no such key. Check --prefix", args.path.display());
-        missing_keys.after_nothing(&answered.state);
+        missing_keys.after_empty_answer(&answered.state);
         bail!(
             "{}: no such key was found. Check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
             args.path.display()
@@ -157,7 +157,7 @@ fn refuse_objects(
         "nothing was written: {}. Submit the objects through the API server, which validates them and allocates their addresses. Use {alternative}. To write directly to etcd anyway, pass --bypass-api-server",
         refusal.cause()
     );
-    let Some(objects) = deletion::object_words(taken, args.overwrite).filter(|_| !is_dump) else {
+    let Some(objects) = deletion::kube_arguments(taken, args.overwrite).filter(|_| !is_dump) else {
         anyhow::bail!(message)
     };
 
@@ -180,7 +180,7 @@ fn refuse_objects(
             .filter_map(|(flag, value)| Some([flag.into(), value?.into()]))
             .flatten(),
     );
-    arguments.extend(deletion::opening(context, args.reading.wal_dir.as_deref()));
+    arguments.extend(deletion::input_flags(context, args.reading.wal_dir.as_deref()));
     Err(Next { message, command: format!("{} | kubectl {verb} -f -", shell::line(arguments)) }
         .into())
 }

@@ -23,7 +23,7 @@ use serde::Serialize;
 
 use super::{
     Context,
-    doctor::{self, Told},
+    doctor::{self, CliWords},
     restore::{self, nodes},
     save,
     written::{Fact, Summary, describe_applied_wal_entries},
@@ -66,7 +66,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
 
     let paths = &args.evidence.paths;
     options.find_logs(paths, &manifests);
-    let found = find(paths, &options, &context.ui, &Told(context))?;
+    let found = find(paths, &options, &context.ui, &CliWords(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
         let mut diagnosis = found.answer.clone();
@@ -107,7 +107,7 @@ pub(super) fn options(context: &Context, args: &args::Recover) -> Result<diagnos
     options.salvage = args.salvage;
     options.reading.moment =
         args::When { rev: args.parts.rev.unwrap_or_default(), at: args.parts.at }.moment();
-    input::say_understood(context, args.parts.at);
+    input::say_assumed_zone(context, args.parts.at);
     Ok(options)
 }
 
@@ -124,7 +124,7 @@ pub(super) fn revision_at_time(
     };
     let chosen =
         if at.before.is_some() { Found::before } else { Found::at }(found, time, &context.ui)?;
-    input::say_chosen(context, at, Some(chosen), input::LEFT_OUT);
+    input::say_chosen_revision(context, at, Some(chosen), input::LEFT_OUT);
     Ok(Some((chosen, time)))
 }
 
@@ -250,7 +250,7 @@ impl RecoverCommand<'_> {
                 ("--manifest", &nodes::manifest_path_on_node(&planned)),
                 ("--initial-cluster", &planned.initial_cluster),
             ];
-            let command = suggest::current_command_with_node_flags(&flags);
+            let command = suggest::with_node_flags(&flags);
             let plan = nodes::PerNodePlan { nodes: &planned, command: &command };
             let steps = plan.render("Recover from the same inputs");
             return Ok(match context.global.format {

@@ -21,7 +21,7 @@ use crate::{
 pub fn run(arguments: Arguments) -> Result<Answer> {
     let ui = Ui::new(arguments.global.progress, arguments.global.quiet);
     ui.catch_signals()?;
-    let note = arguments.connection.decide(&arguments.command)?;
+    let note = arguments.connection.check_use(&arguments.command)?;
     if arguments.command.is_on_node() {
         host_guard::before_examining_node();
     }

@@ -4,7 +4,7 @@ use std::{io::Write as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
-    internal::writing::{OutputKind, apart, require_replaceable, sources},
+    internal::writing::{OutputKind, require_outside_input, require_replaceable, sources},
     jobs::serve::{Options, Saved, save, serve},
     progress::{Progress as _, Silent},
 };
@@ -89,12 +89,12 @@ pub fn start(
 ) -> Result<(Running, i64)> {
     context.ui.catch_hangup()?;
     let log = clients.access_log.as_deref().map(|log| {
-        apart(&sources(path, &options.reading), log)?;
+        require_outside_input(&sources(path, &options.reading), log)?;
         require_replaceable(log, OutputKind::AccessLog)?;
         let opened = AccessLog::open(log)
             .with_context(|| format!("{}: open the access log", log.display()))?;
         ensure!(
-            clients.save.iter().all(|out| apart(&[log], out).is_ok()),
+            clients.save.iter().all(|out| require_outside_input(&[log], out).is_ok()),
             "--save would overwrite the access log"
         );
         Ok(opened)

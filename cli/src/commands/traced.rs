@@ -43,7 +43,7 @@ pub fn shelf(
     }
 
     let (since, end) = input::period(context, period, when.at)?;
-    input::say_understood(context, end);
+    input::say_assumed_zone(context, end);
     let before = end.before.map(|it| it.time.minus(Duration::from_secs(1)));
     (options.since, options.until, options.past) =
         (since, end.at.map(|it| it.time).or(before), past);
@@ -264,7 +264,7 @@ fn undo_command<T>(
 
     let path = shell::operand(&backups[version.last].path).into_owned();
     let flag = |name: &str, value: &OsStr| [OsString::from(name), value.to_owned()];
-    let mut flags = context.global.opening();
+    let mut flags = context.global.input_flags();
     flags
         .extend(version.last_revision.iter().flat_map(|it| flag("--rev", it.to_string().as_ref())));
     let Some(object) = &trace.object else {

@@ -34,7 +34,7 @@ pub use kubeconfig::Credential;
 pub use monitor::listen;
 pub use probe::ProbedMember;
 pub use rehearse::{Server, TestRestoreOutcome};
-pub use remote::{CallError, Dialer, ProbeError, Remote, Whose};
+pub use remote::{CallError, Dialer, ProbeError, Remote, ServerKind};
 pub use save::save;
 pub use session::Session;
 pub use tether::take_role;

@@ -50,7 +50,7 @@ pub struct Remote<'d> {
 
 /// How the address of a server became known, which decides how far the server is trusted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Whose {
+pub enum ServerKind {
     /// It is this node's etcd, and must show the certificate of the node's settings.
     Own,
     /// The user, the node's files or a member has named its machine.
@@ -159,10 +159,13 @@ impl Dialer {
 
     /// Connects to a member at the first of its `urls` that works. Unless the user has passed a
     /// client certificate, each of the node's is tried in turn.
-    pub fn member(&self, urls: &[String], whose: Whose) -> Result<Remote<'_>, ProbeError> {
-        let is_own = whose == Whose::Own;
-        let mut base_settings =
-            if whose == Whose::Guessed { self.anonymous_settings() } else { self.given.clone() };
+    pub fn member(&self, urls: &[String], whose: ServerKind) -> Result<Remote<'_>, ProbeError> {
+        let is_own = whose == ServerKind::Own;
+        let mut base_settings = if whose == ServerKind::Guessed {
+            self.anonymous_settings()
+        } else {
+            self.given.clone()
+        };
         // A busy member must not be mistaken for one without a leader.
         base_settings.dial_timeout = base_settings.dial_timeout.max(MIN_DIAL_TIMEOUT);
         let Certificates { authority, server, clients, .. } = &self.certificates;

@@ -26,7 +26,7 @@ use super::{
         host_of,
     },
 };
-use crate::live::{CallError, Denial, ProbeError, Remote, Whose};
+use crate::live::{CallError, Denial, ProbeError, Remote, ServerKind};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -237,11 +237,15 @@ fn status_details(status: StatusResponse, member: u64) -> StatusDetails {
 impl Host<'_> {
     /// Connects to this node's etcd.
     pub fn local_member(&self) -> Result<Member<'_>, ProbeError> {
-        self.member(&self.node.client_urls, Whose::Own)
+        self.member(&self.node.client_urls, ServerKind::Own)
     }
 
     /// Connects to a member at the first of its `urls` that works.
-    pub(super) fn member(&self, urls: &[String], whose: Whose) -> Result<Member<'_>, ProbeError> {
+    pub(super) fn member(
+        &self,
+        urls: &[String],
+        whose: ServerKind,
+    ) -> Result<Member<'_>, ProbeError> {
         Member::probe(self.dialer.member(urls, whose)?)
     }
 

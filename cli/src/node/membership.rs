@@ -20,7 +20,7 @@ use super::{
     observation::{ListedMember, have_common_url},
     waiting::START_TIMEOUT,
 };
-use crate::live::{CallError, Denial, Whose};
+use crate::live::{CallError, Denial, ServerKind};
 
 /// A cluster refuses changes until its members have been connected for five seconds, and may need
 /// an election first.
@@ -145,7 +145,7 @@ impl Host<'_> {
             for member in journal
                 .other_member_urls
                 .chunks(1)
-                .filter_map(|url| self.member(url, Whose::Named).ok())
+                .filter_map(|url| self.member(url, ServerKind::Named).ok())
             {
                 let status = &member.status;
                 if status.has_leader && Some(status.cluster) == journal.new_cluster_id {

@@ -24,7 +24,7 @@ static OMITTED_CODES: Mutex<BTreeSet<Code>> = Mutex::new(BTreeSet::new());
 /// `etcdsnap explain`.
 pub fn with_hints_and_code(message: &str, code: Code) -> String {
     HAS_PRINTED_CODE.store(true, Ordering::Relaxed);
-    let ways = match hint::ways(code) {
+    let ways = match hint::remedies(code) {
         [] => String::new(),
         ways => format!(" ({})", ways.join(", ")),
     };
@@ -32,7 +32,7 @@ pub fn with_hints_and_code(message: &str, code: Code) -> String {
 }
 
 /// Remembers the codes of findings that were printed without their code, for [`explanation`].
-pub fn unnamed(codes: impl Iterator<Item = Code>) {
+pub fn record_omitted_codes(codes: impl Iterator<Item = Code>) {
     OMITTED_CODES.lock().unwrap_or_else(PoisonError::into_inner).extend(codes);
 }
 

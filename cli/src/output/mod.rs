@@ -21,7 +21,7 @@ pub use coverage::{covered_range, unexpected_gaps};
 pub use etcdsnap_engine::internal::text::{size, visible};
 pub use findings::{
     explanation, finding, finding_message, findings, main_findings, merged_findings, plain_message,
-    unnamed, with_hints_and_code,
+    record_omitted_codes, with_hints_and_code,
 };
 pub use guarded::Guarded;
 pub use layout::{

@@ -147,5 +147,5 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
 
 /// Says what to do about files that a running server is writing to.
 pub fn running_server() -> String {
-    hint::said(Hint::StopServer)
+    hint::advice(Hint::StopServer)
 }

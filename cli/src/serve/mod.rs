@@ -1,7 +1,10 @@
-//! Serves a store over etcd's gRPC API. The engine answers the requests; this module only translates.
+//! Serves a store over etcd's gRPC API. The engine answers the requests; this module only
+//! translates.
 //!
-//! [`Running`] accepts connections until it is stopped. `route` passes each call to its service. `call` reads a request, runs it on a thread that may wait
-//! for the disk, and translates errors. It also checks who may send a request. There is one file for each of etcd's services, which names its methods.
+//! [`Running`] accepts connections until it is stopped. `route` passes each call to its service.
+//! `call` reads a request, runs it on a thread that may wait for the disk, and translates errors.
+//! It also checks who may send a request. There is one file for each of etcd's services, which
+//! names its methods.
 //!
 //! The messages are those of `etcdsnap_engine::pb`, so no code is generated.
 

@@ -9,8 +9,8 @@ use anyhow::Result;
 
 use crate::tls::random_word;
 
-/// The users who have signed in, by their tokens. Users and passwords never change, so a token is valid until the server
-/// ends, and each user has only one.
+/// The users who have signed in, by their tokens. Users and passwords never change, so a token is
+/// valid until the server ends, and each user has only one.
 #[derive(Debug, Default)]
 pub struct Tokens(Mutex<HashMap<String, Arc<str>>>);
 

@@ -67,7 +67,7 @@ id! {
 
 /// Parses `<16 digits>-<16 digits>` in lower-case hex: the two numbers in the names of etcd's raft
 /// files.
-pub(crate) fn hex_pair(text: &str) -> Option<(u64, u64)> {
+pub(crate) fn parse_hex_pair(text: &str) -> Option<(u64, u64)> {
     let (first, second) = text.split_once('-')?;
     Some((parse_padded_hex(first)?, parse_padded_hex(second)?))
 }

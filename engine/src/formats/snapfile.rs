@@ -90,7 +90,7 @@ impl SnapfileName {
     /// Parses a file name in the form that etcd uses. Returns `None` for anything else, such as
     /// `*.snap.db` or `*.broken`.
     pub fn parse(file_name: &str) -> Option<Self> {
-        let (term, index) = crate::base::ids::hex_pair(file_name.strip_suffix(".snap")?)?;
+        let (term, index) = crate::base::ids::parse_hex_pair(file_name.strip_suffix(".snap")?)?;
         Some(Self { term, index })
     }
 }

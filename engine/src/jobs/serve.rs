@@ -10,8 +10,8 @@ use super::{
     reading::input::{archive_error_at, explain_open_error},
     require_enough_memory,
     writing::{
-        OutputKind, Replacement, Standing, file_or_object, file_target, new_object,
-        require_plain_name, require_staging, sources, unless_denied,
+        OutputKind, Replacement, Standing, check_new_object, file_target, require_plain_name,
+        require_plaintext_staging, sources, unless_denied, write_file_or_object,
     },
 };
 use crate::{
@@ -110,7 +110,7 @@ pub fn serve(
     // A refusal at the end would lose what clients have written.
     if let Some(out) = options.save.as_ref().filter(|out| is_url(out) && unpacking.has_plaintext())
     {
-        require_staging(out, unpacking)?;
+        require_plaintext_staging(out, unpacking)?;
     }
     let (versions, visible_revision, latest_revision) =
         indexed.map_err(|error| add_path_and_hint(&input, error))?;
@@ -137,7 +137,7 @@ fn check_output(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     require_plain_name(out)?;
-    match new_object(out, &reading.unpacking)? {
+    match check_new_object(out, &reading.unpacking)? {
         // Only a listing tells a missing bucket from a missing object.
         Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(archive_error_at(out)),
         None => file_target(&sources(path, reading), out, OutputKind::Backup, progress).map(drop),
@@ -174,8 +174,9 @@ pub fn save(
     };
 
     let unpacking = &options.reading.unpacking;
-    let saved =
-        file_or_object((path, out), unpacking, progress, write, |saved| (&mut saved.output, None));
+    let saved = write_file_or_object((path, out), unpacking, progress, write, |saved| {
+        (&mut saved.output, None)
+    });
     saved.map_err(|error| {
         // What clients have written exists nowhere else, so a failed upload is saved to the
         // temporary directory, in which it was staged too.

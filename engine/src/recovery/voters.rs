@@ -24,7 +24,7 @@ pub(crate) struct OldMembership {
     /// The members that have run, as their data dirs or their entries in a log show.
     pub members_known_to_have_run: BTreeSet<MemberId>,
     /// The members whose start a log would show, because it has all entries since they were added.
-    pub members_whose_start_would_be_in_wal: BTreeSet<MemberId>,
+    pub members_covered_by_wal: BTreeSet<MemberId>,
 }
 
 /// The name and the peer URLs that a user gives a member.
@@ -84,8 +84,7 @@ pub(crate) fn decide(
         } else if !is_voter {
             "raft does not count this member as a voter"
         } else if !has_run
-            && (db_records_starts
-                || stored.members_whose_start_would_be_in_wal.contains(&member.id))
+            && (db_records_starts || stored.members_covered_by_wal.contains(&member.id))
         {
             "the member was added, but no input shows that it ever started"
         } else if member.peer_urls.iter().any(|url| used_urls.contains(url)) {

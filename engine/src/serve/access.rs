@@ -26,7 +26,7 @@ use crate::{
     },
     input::replay::{
         Line,
-        auth::{Asking, Auth, Stop},
+        auth::{Auth, CheckError, PermissionChecker},
         txn::Reads,
     },
 };
@@ -37,7 +37,7 @@ pub type Check<Q> = fn(&Caller<'_>, &Q) -> Result<(), Error>;
 /// The user who sends a request, or a client that has not signed in.
 pub struct Caller<'c> {
     served: &'c Served,
-    asking: Asking<'c>,
+    asking: PermissionChecker<'c>,
     view: &'c View<'c>,
 }
 
@@ -95,7 +95,7 @@ impl Served {
             let who = user.map(|name| auth.signed_in(name.as_bytes())).unwrap_or_default();
             let view = state.latest()?;
             let (line, reads) = (Line::V3_6, Reads::Checked);
-            let asking = Asking { line, reads, auth: &auth, keys: &view, who: &who };
+            let asking = PermissionChecker { line, reads, auth: &auth, keys: &view, who: &who };
             check(&Caller { served: self, asking, view: &view }, request)
         })
     }
@@ -206,11 +206,11 @@ pub fn role_get(caller: &Caller<'_>, request: &AuthGetRequest) -> Result<(), Err
     Ok(caller.asking.read_role(request.name.as_bytes())?)
 }
 
-impl From<Stop> for Error {
-    fn from(stop: Stop) -> Self {
+impl From<CheckError> for Error {
+    fn from(stop: CheckError) -> Self {
         match stop {
-            Stop::Error(error) => error.into(),
-            Stop::Refused(refusal) => refusal.into(),
+            CheckError::Error(error) => error.into(),
+            CheckError::Refused(refusal) => refusal.into(),
         }
     }
 }

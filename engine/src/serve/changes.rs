@@ -13,7 +13,7 @@ use crate::{
     formats::pb::{mvccpb::KeyValue, wire::KeyValueRef},
     input::replay::{
         DbContentChanges, Error as ReplayError, Records, compaction_meta_record,
-        kv::{Interval, Written},
+        kv::{Interval, NewRecord},
         lease::Leases,
     },
     keyspace::mvcc::{Record, Versions},
@@ -155,7 +155,7 @@ impl Changes {
             leases.map(|records| records.map(|(id, lease)| (id.to_vec(), lease)).collect());
         let buckets = leases.map(|leases: Records| (bucket::LEASE, leases)).into_iter().collect();
         let encode =
-            |(key, kv): &(RecordKey, KeyValue)| Written { key: *key, value: kv.encode_to_vec() };
+            |(key, kv): &(RecordKey, KeyValue)| NewRecord { key: *key, value: kv.encode_to_vec() };
         Some(DbContentChanges {
             meta,
             buckets,

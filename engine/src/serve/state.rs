@@ -136,7 +136,7 @@ impl Keys for View<'_> {
                 return Ok(false);
             }
         }
-        Ok(!is_empty || condition.holds_for_nothing())
+        Ok(!is_empty || condition.holds_for_missing_key())
     }
 
     fn revision(&self) -> i64 {

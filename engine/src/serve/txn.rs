@@ -14,7 +14,7 @@ use crate::{
     },
     input::replay::{
         lease::Leases,
-        txn::{Chosen, Reads},
+        txn::{ChosenBranches, Reads},
     },
 };
 
@@ -40,7 +40,7 @@ impl Served {
         self.transact(|transaction| {
             let (state, no_leases) = (transaction.state(), Leases::default());
             let view = state.latest()?;
-            let chosen = Chosen::of(&view, request)?;
+            let chosen = ChosenBranches::of(&view, request)?;
             chosen.check(&view, state.leases().unwrap_or(&no_leases), Reads::Checked)??;
             let response =
                 transaction.run(request, &chosen, TxnId::OUTERMOST, request.outermost())?;
@@ -94,7 +94,7 @@ impl Transaction<'_> {
     fn run(
         &mut self,
         request: &TxnRequest,
-        chosen: &Chosen<'_>,
+        chosen: &ChosenBranches<'_>,
         id: TxnId,
         txn: &Txn,
     ) -> Result<TxnResponse, Error> {

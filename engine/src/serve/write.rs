@@ -13,7 +13,7 @@ use crate::{
     },
     input::replay::{
         kv::{Interval, Keys as _},
-        txn::admit_put,
+        txn::check_put,
     },
 };
 
@@ -123,7 +123,7 @@ impl Served {
         self.check_size(request)?;
         self.transact(|transaction| {
             let state = transaction.state();
-            admit_put(&state.latest()?, state.leases()?, request)??;
+            check_put(&state.latest()?, state.leases()?, request)??;
             let response = transaction.put(request)?;
             Ok(PutResponse { header: Some(transaction.state().header()), ..response })
         })

@@ -21,7 +21,7 @@ pub use self::{
     render::render,
     steps::{settle, steps},
 };
-use super::{Context, deletion::opening};
+use super::{Context, deletion::input_flags};
 use crate::{
     args::{self, Format, Reading},
     exit::{Answer, Exit, engine_sentence},
@@ -46,7 +46,7 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     };
     options.manifest.clone_from(&args.manifest);
 
-    let words = NodeWords { general: Told(context), args, release: options.release };
+    let words = NodeWords { general: CliWords(context), args, release: options.release };
     let mut diagnosis = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
 
     let acts_on_node = diagnosis.next_short.iter().any(|step| step.acts_on_node);
@@ -103,7 +103,7 @@ fn kube_check_hint(
         .filter(|_| options.wal_dirs.len() == diagnosis.members.len());
 
     let words = [shell::operand(Path::new(path)).into_owned()].into_iter();
-    let words = shell::line(words.chain(opening(context, wal_dir.map(PathBuf::as_path))));
+    let words = shell::line(words.chain(input_flags(context, wal_dir.map(PathBuf::as_path))));
     let command = format!("etcdsnap kube check {}", visible(words.as_bytes()));
     Some(command_line("If the API server fails, run: ", &command))
 }
@@ -119,9 +119,9 @@ pub fn options(context: &Context, args: &args::Evidence) -> Result<Options> {
 }
 
 /// Formats the engine's errors and tasks with the flags and commands of this program.
-pub struct Told<'c>(pub &'c Context);
+pub struct CliWords<'c>(pub &'c Context);
 
-impl Words for Told<'_> {
+impl Words for CliWords<'_> {
     fn sentence(&self, error: &Error) -> String {
         engine_sentence(error)
     }
@@ -135,9 +135,9 @@ impl Words for Told<'_> {
     }
 }
 
-/// Like [`Told`], but adds the user's etcd release and manifest to the suggested commands.
+/// Like [`CliWords`], but adds the user's etcd release and manifest to the suggested commands.
 struct NodeWords<'c> {
-    general: Told<'c>,
+    general: CliWords<'c>,
     args: &'c args::Doctor,
     release: Option<Server>,
 }

@@ -57,7 +57,7 @@ impl<'u> Feed<'u> {
             format!(
                 "stopped at the limit of {}, because the log may be endless or a decompression bomb; {}",
                 output::size(limit_bytes),
-                hint::said(Hint::MostBytes)
+                hint::advice(Hint::MostBytes)
             )
         }))
     }

@@ -24,7 +24,7 @@ use crate::{
         Format,
         kube::{Input, Survey},
     },
-    commands::deletion::opening,
+    commands::deletion::input_flags,
     exit::{Answer, Exit, say},
     output::{self, Table, visible},
 };
@@ -160,7 +160,7 @@ fn add_version_command(definition: &str, name: &str) -> String {
 fn put_back_command(context: &Context, args: &Input, key: &OsStr, revision: i64) -> String {
     let mut line: Vec<OsString> = vec!["etcdsnap".into(), "put-back".into()];
     line.extend([shell::operand(&args.path).into_owned(), "--prefix".into(), key.to_owned()]);
-    line.extend(opening(context, args.objects.reading.wal_dir.as_deref()));
+    line.extend(input_flags(context, args.objects.reading.wal_dir.as_deref()));
     let line = shell::line(line);
     format!("{line} --exact --rev {revision} --overwrite --bypass-api-server --endpoints URL")
 }

@@ -16,8 +16,8 @@ use crate::{
         At, Format, Period,
         kube::{Input, Output, Survey},
     },
-    commands::{deletion::opening, no_match::NoMatch},
-    exit::say_whole,
+    commands::{deletion::input_flags, no_match::NoMatch},
+    exit::say_unwrapped,
     input,
     output::{escape, visible},
 };
@@ -185,13 +185,13 @@ pub fn suggest_command(
         objects.encryption_config.iter().map(|it| ["--encryption-config".into(), it.into()]);
     let prefix = objects.etcd_prefix.iter().map(|it| ["--etcd-prefix".into(), OsString::from(it)]);
     line.extend(config.chain(prefix).flatten());
-    line.extend(opening(context, objects.reading.wal_dir.as_deref()));
+    line.extend(input_flags(context, objects.reading.wal_dir.as_deref()));
     if context.salvage {
         line.push("--salvage".into());
     }
 
     if !context.global.quiet {
-        say_whole(&format!("{label}: {}", visible(shell::line(line).as_bytes())));
+        say_unwrapped(&format!("{label}: {}", visible(shell::line(line).as_bytes())));
     }
 }
 

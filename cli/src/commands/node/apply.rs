@@ -121,7 +121,7 @@ impl ApplyCommand<'_> {
         staging.into_iter().for_each(Staging::keep);
         let rescues_deleted_db = is_first_attempt
             && !self.console.is_dry_run
-            && staged::reads_deleted_db_through_etcd_process(observation, &host.request);
+            && staged::reads_deleted_db(observation, &host.request);
         let rescued_db = self
             .executor
             .plan
@@ -149,7 +149,7 @@ impl ApplyCommand<'_> {
     fn preview(&mut self, observation: &Observation, reads_own_data: bool) -> Result<()> {
         let request = &self.host.request;
         let has_no_backup = request.inputs.iter().all(|path| self.host.node.is_own(path));
-        if has_no_backup && staged::reads_deleted_db_through_etcd_process(observation, request) {
+        if has_no_backup && staged::reads_deleted_db(observation, request) {
             self.console
                 .say("new data: ", "will be recovered from the deleted db after etcd has stopped");
             return Ok(());
@@ -185,7 +185,7 @@ impl ApplyCommand<'_> {
             self.console
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
-        if staged::reads_deleted_db_through_etcd_process(observation, request) {
+        if staged::reads_deleted_db(observation, request) {
             self.console.say(
                 "later writes: ",
                 "will be recovered from the deleted db file after etcd has stopped",
@@ -228,7 +228,7 @@ impl ApplyCommand<'_> {
         })?;
         if let Some(next) = &mut next {
             next.facts.old_dir_comparisons =
-                old_writes.in_next_data(observation, &next.staged.versions);
+                old_writes.in_new_data(observation, &next.staged.versions);
         }
         Ok(next)
     }
@@ -296,7 +296,7 @@ impl ApplyCommand<'_> {
             }
             if has_new_losses? {
                 // `assess_losses` may have postponed this check until the user accepts the losses.
-                staged::require_voters_of_inputs_stopped(&observation, &host.request, &next.facts)?;
+                staged::require_input_voters_stopped(&observation, &host.request, &next.facts)?;
                 self.console.ask()?;
             }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     args::{self, Connection, Format},
-    commands::doctor::{self as path_doctor, Told, render},
+    commands::doctor::{self as path_doctor, CliWords, render},
     context::Context,
     exit::{Answer, Exit},
     node::{
@@ -87,7 +87,7 @@ pub fn doctor(
     let report = loop {
         // The time is checked first: a slow observation may span an election, and must be repeated.
         let is_last_attempt = started.elapsed() > STARTUP_TIME;
-        let diagnosis = Diagnosis::new(host, options.clone(), &Told(context))?;
+        let diagnosis = Diagnosis::new(host, options.clone(), &CliWords(context))?;
         let observation = observe(host, Some(&diagnosis))?;
         let advice = advise(&observation, &host.request);
         if advice.state != NodeState::Starting || is_last_attempt || context.ui.interrupted() {

@@ -20,7 +20,7 @@ use etcdsnap_engine::{
 use super::no_state::NoState;
 use crate::{
     args::{Apply, Recover, Restore},
-    commands::{doctor::Told, recover, restore},
+    commands::{doctor::CliWords, recover, restore},
     node::{
         Host,
         observation::name_of,
@@ -218,7 +218,7 @@ fn stage_recovery(
     let context = host.context;
     let mut options = recover::options(context, args)?;
     let best_state = |options: &_| {
-        host.node.best_state((paths, reads_own_data), options, &context.ui, &Told(context))
+        host.node.best_state((paths, reads_own_data), options, &context.ui, &CliWords(context))
     };
     let Some(mut found) = best_state(&options)? else { return Ok(None) };
     if options.restored_with_bump.is_none()

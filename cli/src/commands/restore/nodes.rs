@@ -188,7 +188,7 @@ fn command_for_each_node(cluster: &Nodes, revision: Option<i64>) -> String {
     // A relative or local time would select another revision on each node.
     let revision = revision.map(|revision| revision.to_string());
     flags.extend(revision.iter().map(|revision| ("--rev", revision)));
-    suggest::current_command_with_node_flags(&flags)
+    suggest::with_node_flags(&flags)
 }
 
 impl PerNodePlan<'_> {

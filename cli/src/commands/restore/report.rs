@@ -20,7 +20,7 @@ use super::super::written::{
 use crate::{
     args::Format,
     context::Context,
-    exit::{Answer, Exit, say, say_whole},
+    exit::{Answer, Exit, say, say_unwrapped},
     output::{self, Judgement, Table, Tone, Verdict, command_line, escape, finding_line, wrapped},
 };
 
@@ -105,7 +105,7 @@ pub fn print_orphaned_keys(error: &Error) {
 
     let Cause::Restore(RestoreError::Orphans { orphans }) = error.cause() else { return };
     for Orphan { key, lease } in orphans.iter().take(MAX_PRINTED_KEYS) {
-        say_whole(&format!("{}  lease {lease:x}", output::visible(key)));
+        say_unwrapped(&format!("{}  lease {lease:x}", output::visible(key)));
     }
 
     if orphans.len() > MAX_PRINTED_KEYS {

@@ -167,7 +167,7 @@ fn say_states(context: &Context, reports: &[InputReport]) {
     for InputReport { verified, .. } in reports {
         let name = escape(&verified.answer.path.display().to_string());
         if verified.answer.sound || !is_brief {
-            context.say_state_as(&verified.state, (reports.len() > 1).then_some(&name));
+            context.say_named_state(&verified.state, (reports.len() > 1).then_some(&name));
         }
     }
 }

@@ -68,7 +68,7 @@ impl OldWrites {
     }
 
     /// Compares each old dir with `new_data`, which must have the versions of [`OldWrites::keys`].
-    pub fn in_next_data(
+    pub fn in_new_data(
         &self,
         observation: &Observation,
         new_data: &Versions,

@@ -137,8 +137,8 @@ pub(super) fn find_all(host: &Host<'_>, observation: &Observation) -> Vec<Fault>
         return faults;
     }
     let obstacles = start_obstacles(host, observation, &running_pods);
-    faults.extend(certificates::of_node(host, &obstacles));
-    faults.extend(certificates::of_other_members(host, observation));
+    faults.extend(certificates::node_fault(host, &obstacles));
+    faults.extend(certificates::peer_fault(host, observation));
     faults.extend(obstacles);
     faults
 }
@@ -166,7 +166,7 @@ fn start_obstacles(
     }
 
     let Some(kubelet) = &node.kubelet else { return faults };
-    if let Some(Fault { kind, cause, remedy }) = certificates::of_kubelet(host, observation) {
+    if let Some(Fault { kind, cause, remedy }) = certificates::kubelet_fault(host, observation) {
         add(kind, cause, remedy);
     } else if let Some(why) = kubelet_obstacle(kubelet, observation.is_kept_stopped) {
         add(

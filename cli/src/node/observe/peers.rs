@@ -11,7 +11,7 @@ use super::{
     readings,
 };
 use crate::{
-    live::Whose,
+    live::ServerKind,
     node::{
         Host,
         observation::{
@@ -163,8 +163,11 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
     }
 
     let listens = || peer_urls.iter().any(|url| host.dialer.is_listening(url));
-    let whose =
-        if source == PeerDiscovery::IncomingConnection { Whose::Guessed } else { Whose::Named };
+    let whose = if source == PeerDiscovery::IncomingConnection {
+        ServerKind::Guessed
+    } else {
+        ServerKind::Named
+    };
     let (was_listening, reply) = std::thread::scope(|scope| {
         let listening = scope.spawn(listens);
         let reply = host
@@ -224,7 +227,7 @@ fn add_comparisons(host: &Host<'_>, observation: &mut Observation) {
         let history = local.is_none().then(|| host.node.history(&host.reading, &host.context.ui));
         let old_writes = OldWrites::read(host, observation);
         let (mut comparison, mut dirs, mut permission_error) = (Probed::Skipped, Vec::new(), None);
-        match host.member(slice::from_ref(&cluster.url), Whose::Named) {
+        match host.member(slice::from_ref(&cluster.url), ServerKind::Named) {
             Ok(member) => {
                 if let Some(history) = history {
                     comparison = Probed::Known(compare_current_data(observation, history, &member));

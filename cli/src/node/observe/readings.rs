@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 };
 
 use crate::{
-    live::{Remote, Whose},
+    live::{Remote, ServerKind},
     node::{
         Host,
         observation::{KeyHash, MemberStatus, Observation, PolledMember},
@@ -44,9 +44,11 @@ pub(super) fn rounds(host: &Host<'_>, observation: &Observation) -> Vec<Vec<Poll
         Some(MemberConnection { name: name.clone(), member: status.member, remote })
     };
 
-    let mut members = Vec::from_iter(connect(&observation.settings.name, local, Whose::Own));
+    let mut members = Vec::from_iter(connect(&observation.settings.name, local, ServerKind::Own));
     members.extend(
-        others.iter().filter_map(|other| connect(&other.peer.name, other.status, Whose::Named)),
+        others
+            .iter()
+            .filter_map(|other| connect(&other.peer.name, other.status, ServerKind::Named)),
     );
     let is_small = |status: &MemberStatus| {
         status.details.as_ref().is_some_and(|details| details.db_bytes <= SMALL_DB_BYTES)

@@ -83,7 +83,7 @@ pub fn is_deliberate_rollback(node: &Observation, request: &NodeRequest) -> bool
 }
 
 /// Returns whether `recover` reads the deleted db of the running etcd once that has stopped.
-pub fn reads_deleted_db_through_etcd_process(node: &Observation, request: &NodeRequest) -> bool {
+pub fn reads_deleted_db(node: &Observation, request: &NodeRequest) -> bool {
     request.verb == Verb::Recover && node.has_deleted_db_open()
 }
 
@@ -94,7 +94,7 @@ pub fn reads_own_data_dir(node: &Observation, request: &NodeRequest) -> bool {
     }
 
     // The deleted db has all writes, and the files in the data dir may not fit together.
-    if reads_deleted_db_through_etcd_process(node, request) {
+    if reads_deleted_db(node, request) {
         return false;
     }
 
@@ -120,7 +120,7 @@ pub fn assess_losses(
     let kubernetes_loss = find_kubernetes_loss(node, new_data);
     let reports_wrong_backup_first = kubernetes_loss.is_some() && !request.accepts_loss;
     if !reports_wrong_backup_first {
-        require_voters_of_inputs_stopped(node, request, new_data)?;
+        require_input_voters_stopped(node, request, new_data)?;
     }
 
     let mut losses = new_data.losses.clone();
@@ -140,7 +140,7 @@ pub fn assess_losses(
     Ok(assessment)
 }
 
-pub fn require_voters_of_inputs_stopped(
+pub fn require_input_voters_stopped(
     node: &Observation,
     request: &NodeRequest,
     new_data: &NewDataFacts,
@@ -179,7 +179,7 @@ fn find_unsaved_writes(
     if (node.data.has_db && !node.serves_unsaved_db())
         || (reads_wal_in_use && node.is_saved_in_snapshot())
         || local.revision <= new_data.revision
-        || reads_deleted_db_through_etcd_process(node, request)
+        || reads_deleted_db(node, request)
     {
         return None;
     }
@@ -198,8 +198,7 @@ fn find_unsaved_writes(
 /// cluster's data.
 fn find_bootstrap_loss(node: &Observation, request: &NodeRequest) -> Option<DataLoss> {
     let bootstrap = node.bootstrap_with_client_writes()?;
-    let keeps_current_writes =
-        reads_deleted_db_through_etcd_process(node, request) || reads_own_data_dir(node, request);
+    let keeps_current_writes = reads_deleted_db(node, request) || reads_own_data_dir(node, request);
     if request.verb != Verb::Recover || keeps_current_writes {
         return None;
     }
@@ -248,8 +247,7 @@ impl LossAssessment {
 
         for OldDirRisk { dir, text, needs_consent } in node.old_dirs_at_risk(&replacement) {
             // The recovery itself accounts for every write of its inputs.
-            let is_read_via_proc =
-                dir.is_running && reads_deleted_db_through_etcd_process(node, request);
+            let is_read_via_proc = dir.is_running && reads_deleted_db(node, request);
             let is_input = request.inputs.iter().any(|input| dir.path.starts_with(input));
             let is_covered_by_recovery = is_read_via_proc || is_input;
             if is_covered_by_recovery {

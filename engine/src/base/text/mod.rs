@@ -9,4 +9,4 @@ mod words;
 pub use size::size;
 pub(crate) use visible::is_hidden;
 pub use visible::visible;
-pub(crate) use words::whole_words;
+pub(crate) use words::cut_between_words;

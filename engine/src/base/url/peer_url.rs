@@ -114,7 +114,7 @@ impl PeerUrl {
 
     /// Returns the scheme, the host without brackets, and the port. Returns `None` for a Unix
     /// socket, or if the port is not a number.
-    pub(crate) fn over_ip(&self) -> Option<(&str, &str, u16)> {
+    pub(crate) fn tcp_address(&self) -> Option<(&str, &str, u16)> {
         let host =
             std::str::from_utf8(&self.host).ok().filter(|_| self.scheme.starts_with("http"))?;
         let address = HostPort::split_strictly(host)?;

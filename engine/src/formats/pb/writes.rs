@@ -18,18 +18,21 @@ pub struct Operation<'e> {
 impl Operation<'_> {
     /// Returns the mod revision that the key must have for the operation to run, if a comparison
     /// requires one. 0 means that the key must not exist. Kubernetes always sets such a comparison.
-    pub fn demands(&self) -> Option<i64> {
+    pub fn required_mod_revision(&self) -> Option<i64> {
         let key = match self.change {
             KeyWrite::Put(put) => &put.key,
             KeyWrite::Delete(delete) => &delete.key,
         };
-        self.conditions.iter().filter(|condition| condition.key == *key).find_map(demanded)
+        self.conditions
+            .iter()
+            .filter(|condition| condition.key == *key)
+            .find_map(compared_mod_revision)
     }
 }
 
 /// Returns the mod revision that `condition` requires, if it compares that of a single key for
 /// equality.
-pub fn demanded(condition: &Compare) -> Option<i64> {
+pub fn compared_mod_revision(condition: &Compare) -> Option<i64> {
     let is_mod = condition.target == CompareTarget::Mod as i32;
     let is_equal = condition.result == CompareResult::Equal as i32;
     let is_single_key = condition.range_end.is_empty();

@@ -107,7 +107,7 @@ impl Damage {
     /// Returns a sentence that says what etcd does with such a log.
     pub fn servers(&self) -> &'static str {
         match self {
-            _ if self.is_fatal_to_every_etcd_release() => "etcd refuses this WAL",
+            _ if self.is_always_fatal() => "etcd refuses this WAL",
             // No checksum covers the type.
             Self::Record(Error::WrongKind { .. }) => {
                 "etcd refuses this WAL or silently misreads the record"
@@ -119,7 +119,7 @@ impl Damage {
     }
 
     /// Whether every release of etcd exits when it reads this damage.
-    pub(crate) fn is_fatal_to_every_etcd_release(&self) -> bool {
+    pub(crate) fn is_always_fatal(&self) -> bool {
         match self {
             // Tested: etcd 3.4.23 refuses lengths from 10 MiB on; 3.5.35, 3.6.16 and 3.7.3 log
             // "repaired".

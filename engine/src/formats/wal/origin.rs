@@ -51,10 +51,7 @@ impl Log<'_> {
     /// Returns the position in [`Log::entries`] at which a start with `--force-new-cluster` last
     /// overwrote entries. The db keeps those that it had applied, so replaying the log before this
     /// position need not give that db. Source: etcd `bootstrap.go`, `CommitedEntries`.
-    pub(crate) fn position_of_last_overwrite_by_force_new_cluster(
-        &self,
-        is_only_voter: bool,
-    ) -> Option<usize> {
+    pub(crate) fn last_forced_overwrite(&self, is_only_voter: bool) -> Option<usize> {
         // A sole voter has no other leader that could overwrite its entries. Going backwards, it is
         // only known to be alone until a membership change.
         let mut is_alone = is_only_voter;
@@ -70,12 +67,8 @@ impl Log<'_> {
 
     /// Returns the highest index that the last start with `--force-new-cluster` overwrote. A server
     /// skips the new entries up to there that its db seems to have.
-    pub(crate) fn last_index_discarded_by_force_new_cluster(
-        &self,
-        is_only_voter: bool,
-    ) -> Option<u64> {
-        let before =
-            self.position_of_last_overwrite_by_force_new_cluster(is_only_voter)?.checked_sub(1)?;
+    pub(crate) fn last_force_discarded_index(&self, is_only_voter: bool) -> Option<u64> {
+        let before = self.last_forced_overwrite(is_only_voter)?.checked_sub(1)?;
         Some(self.entries.get(before)?.entry.index)
     }
 

@@ -20,7 +20,7 @@ impl SegmentName {
     /// Parses a file name in the form that etcd uses. Returns `None` for anything else, such as
     /// `0.tmp` or `*.broken`.
     pub fn parse(file_name: &str) -> Option<Self> {
-        let (sequence, index) = crate::base::ids::hex_pair(file_name.strip_suffix(".wal")?)?;
+        let (sequence, index) = crate::base::ids::parse_hex_pair(file_name.strip_suffix(".wal")?)?;
         Some(Self { sequence, index })
     }
 }

@@ -123,10 +123,7 @@ impl Unpacking {
 
     /// The series in the archive at `path`, if it is still unpacked and the archive has not
     /// changed.
-    pub(crate) fn multi_file_backup_unpacked_from(
-        &self,
-        path: &Path,
-    ) -> Option<Arc<PackedMultiFileBackup>> {
+    pub(crate) fn cached_series(&self, path: &Path) -> Option<Arc<PackedMultiFileBackup>> {
         let (series, inner_path) = self.series_containing(path)?;
         (inner_path.as_os_str().is_empty() && series.archive.check().is_ok()).then_some(series)
     }

@@ -2,7 +2,7 @@
 
 use super::{
     evidence::{Evidence, Source},
-    requests::{Processes, Signed},
+    requests::{EntryProposer, Processes},
 };
 use crate::{
     base::ids::MemberId,
@@ -20,7 +20,7 @@ use crate::{
 /// A log entry, reduced to what is needed here.
 struct Entry {
     index: u64,
-    signed: Signed,
+    signed: EntryProposer,
     writes: Vec<Write>,
     alarm: Option<AlarmAction>,
 }
@@ -69,7 +69,7 @@ impl Entries {
             let decoded = Decoded::from_entry(&logged.entry);
             Entry {
                 index: logged.entry.index,
-                signed: Signed::of(&decoded),
+                signed: EntryProposer::of(&decoded),
                 writes: Write::of_entry(&decoded),
                 alarm: match &decoded {
                     Decoded::Request(request) => request.alarm.as_ref().map(|alarm| alarm.action()),

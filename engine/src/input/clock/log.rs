@@ -7,7 +7,7 @@
 use std::time::SystemTime;
 
 use super::{
-    Bounds, Processes, Signed,
+    Bounds, EntryProposer, Processes,
     evidence::{Intervals, Source, not_after, not_before},
     records::{RecordScanner, RecordTimes},
 };
@@ -39,7 +39,7 @@ impl<'p> LogClock<'p> {
 
     /// Adds the entry `index`: its server process had started by then, and the member's next
     /// process had not.
-    pub(crate) fn add(&mut self, index: u64, signed: Signed) {
+    pub(crate) fn add(&mut self, index: u64, signed: EntryProposer) {
         let Some(id) = signed.id else { return };
         let evidence = &mut self.records.evidence;
         evidence.not_before(as_revision(index), id.time(), Source::Server);

@@ -27,4 +27,4 @@ pub(crate) use log::{LogClock, LogTimes, PutTimes};
 pub(crate) use noted::note;
 pub use read::Clock;
 pub use requests::Start;
-pub(crate) use requests::{Processes, RequestOrigin, Signed};
+pub(crate) use requests::{EntryProposer, Processes, RequestOrigin};

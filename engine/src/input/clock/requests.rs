@@ -43,7 +43,7 @@ impl RequestId {
 
 /// What an entry says about the server that proposed it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Signed {
+pub(crate) struct EntryProposer {
     /// The id of the request. Empty entries of new leaders, and entries written by a restore, have
     /// none.
     pub(crate) id: Option<RequestId>,
@@ -54,8 +54,8 @@ pub(crate) struct Signed {
     publishes: bool,
 }
 
-impl Signed {
-    /// Like [`Signed::of`], but only decodes the few entries that can be about a member.
+impl EntryProposer {
+    /// Like [`EntryProposer::of`], but only decodes the few entries that can be about a member.
     pub(crate) fn of_entry(logged: &LoggedEntry<'_>) -> Self {
         let (kind, data) = (logged.entry.r#type.unwrap_or_default(), logged.entry.data);
         if logged.may_concern_cluster() {
@@ -119,7 +119,7 @@ impl RequestOrigin {
         }
 
         let Some(header) = header else {
-            let Signed { id, publishes, .. } = Signed::of(&Decoded::new(kind, data));
+            let EntryProposer { id, publishes, .. } = EntryProposer::of(&Decoded::new(kind, data));
             let id = id?;
             return Some(Self { member_id_low_bits: id.member(), request_id: id.0, publishes });
         };
@@ -165,7 +165,7 @@ impl Processes {
     /// member ids.
     pub(crate) fn new(
         log: Option<&Log<'_>>,
-        signed: impl Iterator<Item = Signed> + Clone,
+        signed: impl Iterator<Item = EntryProposer> + Clone,
         members: Vec<MemberId>,
         leases: &[i64],
     ) -> Self {
@@ -182,7 +182,8 @@ impl Processes {
 
         let mut requests: Vec<(u16, Time, bool)> = Vec::new();
         let of_leases = leases.iter().filter_map(|lease| processes.lease(*lease));
-        let of_leases = of_leases.map(|id| Signed { id: Some(id), ..Signed::default() });
+        let of_leases =
+            of_leases.map(|id| EntryProposer { id: Some(id), ..EntryProposer::default() });
         for signed in signed.chain(of_leases) {
             let Some(id) = signed.id else { continue };
             let request = (id.member(), id.time(), signed.publishes);
@@ -199,7 +200,8 @@ impl Processes {
     pub(crate) fn of_log(log: &Log<'_>) -> Self {
         let behind = log.behind.iter().flat_map(|behind| &behind.entries);
         let entries: Vec<&LoggedEntry<'_>> = log.entries.iter().chain(behind).collect();
-        let signed: Vec<Signed> = parallel::map(&entries, |entry| Signed::of_entry(entry));
+        let signed: Vec<EntryProposer> =
+            parallel::map(&entries, |entry| EntryProposer::of_entry(entry));
         Self::new(Some(log), signed.into_iter(), Vec::new(), &[])
     }
 
@@ -273,12 +275,12 @@ mod tests {
     const MEMBER: MemberId = MemberId(0xca17_fdb0_abfc_a854);
 
     /// A request with this distance from a real one, in milliseconds and in requests.
-    fn request(millis: u64, after: u64, publishes: bool) -> Signed {
+    fn request(millis: u64, after: u64, publishes: bool) -> EntryProposer {
         let id = RequestId(0xa854_a20a_4c2d_5501 + (millis << 8) + after);
-        Signed { id: Some(id), member: None, publishes }
+        EntryProposer { id: Some(id), member: None, publishes }
     }
 
-    fn processes(signed: &[Signed], leases: &[i64]) -> Processes {
+    fn processes(signed: &[EntryProposer], leases: &[i64]) -> Processes {
         Processes::new(None, signed.iter().copied(), vec![MemberId(7), MEMBER], leases)
     }
 
@@ -325,7 +327,7 @@ mod tests {
         let exact: Vec<bool> = starts.iter().map(|start| start.exact).collect();
         assert_eq!(exact, [false, false, true, true]);
         assert!(starts.iter().all(|start| start.member_id == Some(MEMBER)));
-        let of = |signed: Signed| found.of(signed.id.unwrap()).unwrap().time;
+        let of = |signed: EntryProposer| found.of(signed.id.unwrap()).unwrap().time;
         assert_eq!((of(signed[1]), of(signed[4])), (starts[1].time, starts[2].time));
         assert_eq!(found.ended_by(signed[1].id.unwrap()), Some(starts[2].time));
         assert_eq!(found.ended_by(signed[5].id.unwrap()), None);

@@ -68,10 +68,7 @@ impl Container {
 
     /// Whether each of these keys is live with its revision. Returns `None` if the index lacks the
     /// revisions, or cannot be read.
-    pub(crate) fn has_writes_as_current_versions(
-        &self,
-        writes: &BTreeMap<&[u8], Revision>,
-    ) -> Option<bool> {
+    pub(crate) fn are_writes_live(&self, writes: &BTreeMap<&[u8], Revision>) -> Option<bool> {
         let directory = section(&*self.file, &self.frames, Section::Directory).ok()??;
         let first_entries = index::decode(&directory)?;
         let block_of =

@@ -89,13 +89,9 @@ pub fn seal(
     entries: &[u8],
     recipients: Option<&Recipients>,
 ) -> io::Result<Vec<u8>> {
-    let header = [
-        millis(run.started),
-        after,
-        millis(end.earliest_time_of_next_commit),
-        minor_version(end.line),
-    ]
-    .map(u64::to_le_bytes);
+    let header =
+        [millis(run.started), after, millis(end.next_commit_not_before), minor_version(end.line)]
+            .map(u64::to_le_bytes);
     let plain = [header.as_flattened(), entries].concat();
     if plain.len() > MAX_BLOCK_BYTES {
         return Err(io::Error::other(format!(
@@ -142,7 +138,7 @@ pub struct EntryBlock {
     /// The raft index of its last entry, or `after` if it has none.
     pub(super) last: u64,
     /// No later entry was committed before this time.
-    pub earliest_time_of_next_commit: Time,
+    pub next_commit_not_before: Time,
     /// The release line of the member.
     pub line: Line,
 }
@@ -185,7 +181,7 @@ impl EntryBlock {
             last = last.checked_add(1)?;
             TimedRaftEntry::take(&mut rest).filter(|entry| entry.index == last)?;
         }
-        Some(Self { plain, after, last, earliest_time_of_next_commit: next_commit, line })
+        Some(Self { plain, after, last, next_commit_not_before: next_commit, line })
     }
 
     pub fn entries(&self) -> impl Iterator<Item = TimedRaftEntry<'_>> {

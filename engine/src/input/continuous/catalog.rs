@@ -23,7 +23,7 @@ pub fn is_continuous(path: &Path, unpacking: &Unpacking) -> bool {
 /// the format.
 fn run_folders(path: &Path, unpacking: &Unpacking) -> Result<Vec<PathBuf>, Error> {
     let mut folders = match unpacking.stores_for(path)? {
-        _ if unpacking.multi_file_backup_unpacked_from(path).is_some() => {
+        _ if unpacking.cached_series(path).is_some() => {
             unpacking.list_folder(path, Listed::FilesAndFolders)?.folders
         }
         None if !path.is_dir() => Vec::new(),
@@ -60,7 +60,7 @@ pub fn list_archive_runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<WalAr
 pub struct ArchiveRunListing {
     pub base_snapshots: Vec<BaseSnapshot>,
     /// For each folder of pieces, the index of the entry that they follow.
-    pub raft_index_before_each_wal_dir: Vec<u64>,
+    pub wal_dir_starts: Vec<u64>,
     /// The notes about changes of the writer's clock.
     pub steps: Vec<ClockChangeNote>,
     /// The files of the notes about clocks and about bases, each with the index of its entry.
@@ -90,7 +90,7 @@ impl WalArchiverRun {
         let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
         Ok(ArchiveRunListing {
             base_snapshots: bases,
-            raft_index_before_each_wal_dir: folders,
+            wal_dir_starts: folders,
             steps,
             notes,
             bytes: listed.files.iter().map(|file| file.bytes).sum(),
@@ -111,7 +111,7 @@ impl WalArchiverRun {
         contents: &ArchiveRunListing,
         unpacking: &Unpacking,
     ) -> Result<Option<ArchivedLogFile>, Error> {
-        for &after in contents.raft_index_before_each_wal_dir.iter().rev() {
+        for &after in contents.wal_dir_starts.iter().rev() {
             let last = list_archived_log_files(&self.folder_for_entries_after(after), unpacking)?
                 .into_iter()
                 .max_by_key(|piece| piece.end.reach());

@@ -289,8 +289,7 @@ fn is_out_of_order(
     for (run, contents) in runs.iter().zip(listings) {
         times.extend(contents.base_snapshots.iter().map(|base| base.time));
         times.extend(
-            run.last_log_file(contents, unpacking)?
-                .map(|piece| piece.end.earliest_time_of_next_commit),
+            run.last_log_file(contents, unpacking)?.map(|piece| piece.end.next_commit_not_before),
         );
     }
     Ok(!times.is_sorted_by(|earlier, next| earlier.since(*next) < MINUTE))
@@ -308,7 +307,7 @@ fn infer_steps(
     for (run_index, (run, contents)) in runs.iter().zip(listings).enumerate() {
         let position_of = |index| EntryPosition { run: run_index, index };
         for after in contents
-            .raft_index_before_each_wal_dir
+            .wal_dir_starts
             .iter()
             .filter(|it| first_note.is_none_or(|end| position_of(**it) < end))
         {
@@ -317,7 +316,7 @@ fn infer_steps(
                 (
                     position_of(it.end.index),
                     it.preceding_index == it.end.index,
-                    it.end.earliest_time_of_next_commit,
+                    it.end.next_commit_not_before,
                 )
             }));
         }

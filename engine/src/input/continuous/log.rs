@@ -109,11 +109,11 @@ impl<'l> ArchivedLogReader<'l> {
 
             let continues_log = |block: &EntryBlock| {
                 block.after <= self.reached.0
-                    && (block.last, block.earliest_time_of_next_commit) > self.reached
+                    && (block.last, block.next_commit_not_before) > self.reached
             };
             if let Some(block) = block.filter(continues_log) {
                 (self.reached, self.listings, self.damage) =
-                    ((block.last, block.earliest_time_of_next_commit), 0, None);
+                    ((block.last, block.next_commit_not_before), 0, None);
                 return Ok(Some(block));
             }
         }

@@ -206,7 +206,7 @@ pub struct ArchivedLogEnd {
     /// Raft index of the last entry.
     pub index: u64,
     /// No later entry was committed before this time.
-    pub earliest_time_of_next_commit: Time,
+    pub next_commit_not_before: Time,
     pub term: u64,
     /// Id of the last request, or 0 if it is unknown. A restored cluster repeats indexes and terms,
     /// but not these ids.
@@ -218,7 +218,7 @@ pub struct ArchivedLogEnd {
 impl ArchivedLogEnd {
     /// A key that orders ends by how far they reach: by their last entry, and then by their time.
     pub fn reach(&self) -> (u64, Time) {
-        (self.index, self.earliest_time_of_next_commit)
+        (self.index, self.next_commit_not_before)
     }
 }
 
@@ -237,13 +237,8 @@ pub struct ArchivedLogFile {
 impl ArchivedLogFile {
     /// Describes a new piece in `folder`, without writing it.
     pub fn new(folder: &Path, after: u64, end: ArchivedLogEnd, bytes: u64) -> Self {
-        let ArchivedLogEnd {
-            index,
-            earliest_time_of_next_commit: next_commit,
-            term,
-            request,
-            line,
-        } = end;
+        let ArchivedLogEnd { index, next_commit_not_before: next_commit, term, request, line } =
+            end;
         let name = format!(
             "{after:012}-{index:012}-{}-{term}-{request:x}-{line}-{bytes}.piece",
             millis(next_commit)
@@ -262,7 +257,7 @@ impl ArchivedLogFile {
             name_fields(&file.path, ".piece")?;
         let end = ArchivedLogEnd {
             index: index.parse().ok()?,
-            earliest_time_of_next_commit: parse_millis(next_commit)?,
+            next_commit_not_before: parse_millis(next_commit)?,
             term: term.parse().ok()?,
             request: u64::from_str_radix(request, 16).ok()?,
             line: Line::of(&format!("{line}.0"))?,

@@ -54,7 +54,7 @@ fn may_follow(
         .zip(earlier.last_log_file(&earlier_listing, unpacking)?);
     Ok(run.cluster == earlier.cluster
         && ends.is_some_and(|(last, earlier_last)| {
-            listing.raft_index_before_each_wal_dir.first() >= Some(&earlier_last.end.index)
+            listing.wal_dir_starts.first() >= Some(&earlier_last.end.index)
                 && last.end.term >= earlier_last.end.term
         }))
 }

@@ -75,7 +75,7 @@ impl Tail {
 
     /// Whether the last frame that was read is still there. It is not after a purge, a restore, or
     /// the repair of a torn end.
-    pub fn holds(&self) -> bool {
+    pub fn is_still_valid(&self) -> bool {
         let (offset, head) = &self.last_frame;
         self.read(*offset, head.len() as u64).is_ok_and(|found| found == *head)
     }
@@ -123,7 +123,7 @@ impl Tail {
         if self.read_records()? {
             return Ok(true);
         }
-        if !self.holds() {
+        if !self.is_still_valid() {
             return Ok(false);
         }
 
@@ -322,9 +322,9 @@ mod tests {
             let (dir, mut tail) = begin(&whole[..whole.len() - lost]);
             write(dir.path(), 1, &segment(crc, "e3.2 c3").0);
             assert_eq!(drain(&mut tail, None).join(" "), wanted);
-            assert!(tail.holds());
+            assert!(tail.is_still_valid());
             write(dir.path(), 1, &segment(crc, "e3.3 c3").0);
-            assert!(!tail.holds());
+            assert!(!tail.is_still_valid());
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     base::{
         raw::{Raw, is_zeroed},
         shell,
-        text::whole_words,
+        text::cut_between_words,
     },
     formats::{magic::Magic, snapfile, wal},
 };
@@ -419,7 +419,10 @@ fn first_words(head: &str) -> String {
 
     match excerpt.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => {
-            format!("{}…", excerpt.get(..whole_words(excerpt.as_bytes(), end)).unwrap_or_default())
+            format!(
+                "{}…",
+                excerpt.get(..cut_between_words(excerpt.as_bytes(), end)).unwrap_or_default()
+            )
         }
         None => excerpt,
     }

@@ -17,7 +17,7 @@ pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
 pub use nearby::{Near, Nearby, data_dir_of};
 pub use running::is_running;
-pub(crate) use running::{is_in_use, non_etcd_process_locking_db};
+pub(crate) use running::{foreign_lock_holder, is_in_use};
 pub(crate) use tree::{MemberFile, Tree, is_member};
 
 use std::{

@@ -29,7 +29,7 @@ pub(crate) fn is_in_use(path: &Path) -> bool {
 
 /// Names the process that has locked the db, unless it may be an etcd server. A server also locks
 /// its WAL, except while it starts.
-pub(crate) fn non_etcd_process_locking_db(files: &MemberFiles) -> Option<String> {
+pub(crate) fn foreign_lock_holder(files: &MemberFiles) -> Option<String> {
     let (locks, mounts) = (proc::locks()?, proc::mounts());
     let process = lock_holder(&locks, &mounts, &files.db)?;
     let name = process.name();

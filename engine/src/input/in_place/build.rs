@@ -56,7 +56,7 @@ pub(crate) struct StillCompressedDb {
     pub temp_file_policy: archive::TempFilePolicy,
     pub value_spool: ValueSpool,
     /// The leaf pages of the db that a restore will write, if they were copied during the pass.
-    pub leaf_pages_written_during_scan: Option<PrewrittenLeaves>,
+    pub prewritten_leaves: Option<PrewrittenLeaves>,
 }
 
 impl StillCompressedDb {
@@ -126,7 +126,7 @@ impl StillCompressedDb {
                 access,
                 temp_file_policy,
                 value_spool: ValueSpool::default(),
-                leaf_pages_written_during_scan: prewritten,
+                prewritten_leaves: prewritten,
             },
         ))
     }

@@ -9,13 +9,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::entry::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db, is_standalone};
+use super::entry::{Entry, EntryKind, Needs, has_temporary_db_name, is_standalone};
 use crate::base::os::FlattenedError;
 use crate::input::{
     archive::{Holds, Stored},
     shelf::{
-        NameHint, has_non_backup_extension, is_named_like_backup_not_status_marker,
-        is_named_like_credentials, is_node_files_path, is_unfinished, mask_varying_parts,
+        NameHint, has_non_backup_extension, is_named_like_credentials, is_node_files_path,
+        is_unfinished, looks_like_failed_backup, mask_varying_parts,
     },
 };
 
@@ -179,8 +179,8 @@ fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind
 fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
     hint >= NameHint::Likely
         || (hint > NameHint::NotBackup
-            && is_named_like_backup_not_status_marker(path)
-            && !is_named_like_etcd_temporary_db(path))
+            && looks_like_failed_backup(path)
+            && !has_temporary_db_name(path))
 }
 
 /// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as
@@ -192,7 +192,7 @@ fn is_named_as_data(path: &Path) -> bool {
     let is_about_data = name.starts_with('.') || has_non_backup_extension(path);
     (has_word || NameHint::of(path) == NameHint::Backup)
         && !is_about_data
-        && !is_named_like_etcd_temporary_db(path)
+        && !has_temporary_db_name(path)
 }
 
 /// Whether the folder at `path` has a name that etcdsnap, or the steps that it printed, gave to

@@ -198,7 +198,7 @@ fn is_left_by_server(path: &Path) -> bool {
     let is_in_snap = path.parent().is_some_and(|parent| parent.ends_with("snap"));
     name.ends_with(".wal.broken")
         || name.ends_with(".snap.broken")
-        || (is_in_snap && is_named_like_etcd_temporary_db(path))
+        || (is_in_snap && has_temporary_db_name(path))
 }
 
 /// Whether `path` is named like a db that a leader sends, during or after the download.
@@ -210,7 +210,7 @@ pub(crate) fn is_db_from_leader(path: &Path) -> bool {
 }
 
 /// Whether `path` is named like etcd's temporary copy of its db, or like a db that a leader sent.
-pub(crate) fn is_named_like_etcd_temporary_db(path: &Path) -> bool {
+pub(crate) fn has_temporary_db_name(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with("db.tmp") || name.starts_with("tmp") || name.ends_with(".snap.db")
 }

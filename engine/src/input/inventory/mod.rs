@@ -9,7 +9,5 @@ mod classify;
 mod entry;
 mod walk;
 
-pub(crate) use entry::{
-    Entry, EntryKind, Needs, is_db_from_leader, is_named_like_etcd_temporary_db,
-};
+pub(crate) use entry::{Entry, EntryKind, Needs, has_temporary_db_name, is_db_from_leader};
 pub(crate) use walk::Inventory;

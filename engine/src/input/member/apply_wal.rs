@@ -11,7 +11,7 @@ use super::{
     db_check::{CheckScope, DbCheck, check_db, check_pages_before_replay, parse_member_db},
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
     foreign_files::find_foreign_files,
-    new_wal::was_wal_recreated_for_existing_db,
+    new_wal::is_recreated_wal,
     on_disk::MetaBeforeReplay,
     origin::StateOrigin,
     wal_state::{ReplayOutcome, WalState},
@@ -72,7 +72,7 @@ pub(super) fn apply_wal(
     let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
     if !db_may_be_unrelated
         && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
-        && was_wal_recreated_for_existing_db(&member_files, wal, &db)
+        && is_recreated_wal(&member_files, wal, &db)
     {
         facts.was_recreated_for_existing_db = true;
         ignore_stale_snapfiles(wal, &mut raft_snapshots, &mut facts.foreign_files);

@@ -201,7 +201,7 @@ impl Opened {
 
     /// The findings in the pages that bbolt visits when it opens the member's db file. It visits
     /// none if the file has a stored freelist.
-    pub(crate) fn findings_in_pages_read_at_startup(&self) -> &[Finding] {
+    pub(crate) fn startup_page_findings(&self) -> &[Finding] {
         let bbolt_scans_pages_on_open = |check: &DbCheck| !check.has_freelist;
         match self.db_check() {
             Some(check) if bbolt_scans_pages_on_open(check) => {

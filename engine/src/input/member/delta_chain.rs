@@ -38,8 +38,7 @@ pub(super) fn open_best_chain(
     };
 
     let mut opened = open_chain(path, chain, options, progress)?;
-    opened.revision_times_from_file_names =
-        current_chains.flat_map(revision_times_from_file_names).collect();
+    opened.file_name_times = current_chains.flat_map(file_name_times).collect();
 
     // Later revisions need no warning if the caller has asked to leave them out.
     let has_target = options.to.is_some();
@@ -77,7 +76,7 @@ pub(super) fn open_chain(
         opened = apply_deltas(opened, chain, options, progress)?;
     }
 
-    opened.revision_times_from_file_names = revision_times_from_file_names(chain).collect();
+    opened.file_name_times = file_name_times(chain).collect();
     opened.remarks.extend(unread_tags_warning(path, chain, &options.unpacking));
     report_missed_target(&mut opened, chain, options);
     opened.warn_of_ignored_data_files(overlapping_deltas(chain, delta_target_revision(options)));
@@ -141,10 +140,7 @@ fn apply_deltas(
         unpack_report: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
         remarks,
         ignored_data_files,
-        highest_revision_lost_from_backup: applied
-            .damage
-            .is_some()
-            .then(|| *chain.revisions().end()),
+        max_lost_revision: applied.damage.is_some().then(|| *chain.revisions().end()),
         origin: StateOrigin::from_deltas(applied.paths),
         ..Opened::without_wal(located, patched_db)
     })
@@ -237,7 +233,7 @@ pub(crate) struct RevisionTime {
 }
 
 /// Pairs the last revision of each file with the end of the second that its name shows.
-fn revision_times_from_file_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
+fn file_name_times(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
     let names = chain.files().filter_map(|file| FullOrDeltaSnapshotName::parse(&file.path));
     let end_of_second = |unix_time: i64| Time::from_seconds(unix_time.saturating_add(1));
     names.map(move |name| RevisionTime {
@@ -249,7 +245,7 @@ fn revision_times_from_file_names(chain: &DeltaChain) -> impl Iterator<Item = Re
 /// Warns that the tag that excludes a snapshot was not read. Only files in an object store can have
 /// that tag, because a copy in a file system loses it.
 fn unread_tags_warning(path: &Path, chain: &DeltaChain, unpacking: &Unpacking) -> Option<Finding> {
-    let is_in_tar_or_zip = || unpacking.multi_file_backup_unpacked_from(path).is_some();
+    let is_in_tar_or_zip = || unpacking.cached_series(path).is_some();
     let is_in_object_store =
         is_url(&chain.full_snapshot.path) && !path.starts_with("file://") && !is_in_tar_or_zip();
     let message =

@@ -99,7 +99,7 @@ fn first_foreign_segment(raft_files: &RaftFiles) -> Option<SegmentName> {
     let may_have_reused_ids = raft_files.as_log().restored().is_some();
 
     let mut first_owner = None;
-    let segment_boundaries = raft_files.joints();
+    let segment_boundaries = raft_files.segment_boundaries();
     for (segment, owner, previous_crc, initial_crc) in segment_boundaries {
         let has_other_owner = first_owner.is_some() && owner.is_some() && owner != first_owner;
         let breaks_crc_chain =

@@ -74,11 +74,11 @@ pub(crate) fn open_cached(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Arc<Opened>, Error> {
-    get_cached_or_open_with(path, options, &|options| open(path, options, progress))
+    open_cached_with(path, options, &|options| open(path, options, progress))
 }
 
 /// Like [`open_cached`], but calls `open` to open an input that is not cached.
-pub(crate) fn get_cached_or_open_with<E>(
+pub(crate) fn open_cached_with<E>(
     path: &Path,
     options: &Options,
     open: &dyn Fn(&Options) -> Result<Opened, E>,

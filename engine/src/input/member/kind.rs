@@ -72,7 +72,7 @@ impl InputKind {
         if let Some(member) = unpacking.cached_packed_member(path) {
             return Ok(Self::PackedMember(member));
         }
-        let is_packed_backup = unpacking.multi_file_backup_unpacked_from(path).is_some();
+        let is_packed_backup = unpacking.cached_series(path).is_some();
         if is_packed_backup {
             return Self::detect_packed_multi_file_backup(path, unpacking);
         }
@@ -136,14 +136,14 @@ fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
 /// Ranks an input by how likely it is to have a WAL. Among several inputs, the options about a WAL
 /// apply to those with the highest rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LikelihoodOfHavingWal {
+pub(crate) enum WalLikelihood {
     File,
     BackupDir,
     /// A data dir, or a directory that may have been one.
     PossibleDataDir,
 }
 
-impl LikelihoodOfHavingWal {
+impl WalLikelihood {
     pub fn of(path: &Path, options: &Options) -> Self {
         let is_file_url_or_stdin = archive::is_file(path);
         if is_file_url_or_stdin {

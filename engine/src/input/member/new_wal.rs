@@ -29,11 +29,7 @@ const MAX_WAL_RENAME_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether etcd began `wal` beside `db`, which already had data. The first entries, the file times
 /// and the records of the db must all agree on that.
-pub(crate) fn was_wal_recreated_for_existing_db(
-    files: &MemberFiles,
-    wal: &Log<'_>,
-    db: &Db<'_>,
-) -> bool {
+pub(crate) fn is_recreated_wal(files: &MemberFiles, wal: &Log<'_>, db: &Db<'_>) -> bool {
     let may_be_swapped_db = || {
         // A WAL outside the member dir stays in place if the data dir is swapped for another.
         let is_wal_outside_member_dir = parent(&files.wal_dir) != files.member;

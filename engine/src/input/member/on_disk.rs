@@ -27,7 +27,7 @@ pub(crate) enum DbOnDisk<'a> {
     BaseOfReplay(&'a MetaBeforeReplay),
     /// The data does not come from this file, which has these bytes. There are none if it is
     /// missing.
-    BypassedByRebuildOrSalvage(&'a [u8]),
+    Bypassed(&'a [u8]),
 }
 
 /// A db or snapshot file before anything was applied to it.
@@ -83,9 +83,7 @@ impl Opened {
     /// The db or snapshot file as it is on disk.
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
         if self.was_db_rebuilt() {
-            return DbOnDisk::BypassedByRebuildOrSalvage(
-                self.db_before_rebuild().unwrap_or_default(),
-            );
+            return DbOnDisk::Bypassed(self.db_before_rebuild().unwrap_or_default());
         }
         self.meta_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::BaseOfReplay)
     }

@@ -36,7 +36,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let unpacking = &options.unpacking;
 
     // The files from a tar or zip file only stay unpacked as long as something holds them.
-    let _unpacked_files = unpacking.multi_file_backup_unpacked_from(path);
+    let _unpacked_files = unpacking.cached_series(path);
     let enclosing_packed_dir = unpacking
         .unpack_tree_containing(path, progress)
         .map_err(|error| Error::from_archive_error(path, error))?;
@@ -150,7 +150,7 @@ fn warn_of_other_backups(
     let directory = &opened.paths.path;
     let mut ignored_backups = find_other_backups(directory, opened_paths, unpacking, progress)?;
 
-    opened.packed_backup_files = unpacking.multi_file_backup_unpacked_from(directory);
+    opened.packed_backup_files = unpacking.cached_series(directory);
     if let Some(packed_backup) = &opened.packed_backup_files {
         let at_front = 0..0;
         opened.remarks.splice(at_front, packed_backup.unpack_findings.iter().cloned());

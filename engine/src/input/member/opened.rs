@@ -46,9 +46,9 @@ pub struct Opened {
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a WAL chunk is lost: the last revision that those after it can have.
-    pub(crate) highest_revision_lost_from_backup: Option<i64>,
+    pub(crate) max_lost_revision: Option<i64>,
     /// Revisions, each with a time by which the name of a delta shows that it was written.
-    pub(crate) revision_times_from_file_names: Vec<RevisionTime>,
+    pub(crate) file_name_times: Vec<RevisionTime>,
     /// The parts of the input that may hold data, and were not read or not applied. Sidecar files
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.
@@ -82,8 +82,8 @@ impl Opened {
             cached_revisions: OnceLock::new(),
             read_cache: ReadCache::default(),
             remarks: Vec::new(),
-            highest_revision_lost_from_backup: None,
-            revision_times_from_file_names: Vec::new(),
+            max_lost_revision: None,
+            file_name_times: Vec::new(),
             ignored_data_files: Vec::new(),
             packed_backup_files: None,
             packed_tree: None,
@@ -255,7 +255,7 @@ impl Opened {
     }
 
     /// A copy of this state without its log, as if it were a backup at `path`.
-    pub(crate) fn clone_in_memory_as_backup_at(&self, path: &Path) -> Result<Self, Error> {
+    pub(crate) fn clone_as_backup(&self, path: &Path) -> Result<Self, Error> {
         let copy = self.clone_db_bytes()?;
         Ok(Self {
             still_compressed_db: self.still_compressed_db.clone(),

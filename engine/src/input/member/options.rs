@@ -203,7 +203,7 @@ impl Options {
 
     /// Returns a copy for a job that writes. It must not turn a file that stays open into its
     /// output.
-    pub(crate) fn for_job_that_writes_files(&self) -> Self {
+    pub(crate) fn for_writing_job(&self) -> Self {
         let mut options = self.without_salvage();
         let will_input_be_reused = self.job.open_input_cache.is_some();
         if will_input_be_reused {
@@ -214,7 +214,7 @@ impl Options {
 
     /// Returns a copy that keeps only the settings for reading a file, and none about a WAL or a
     /// point in time.
-    pub(crate) fn with_only_file_access_options(&self) -> Self {
+    pub(crate) fn file_access_only(&self) -> Self {
         Self {
             unpacking: self.unpacking.clone(),
             salvage: self.salvage,

@@ -34,11 +34,11 @@ pub fn with<Input: From<Opened> + AsRef<Opened>, T>(
     progress: &dyn Progress,
     query: impl Fn(&Input) -> T,
 ) -> Result<(Input, T), Error> {
-    query_with_retry_if_files_change(|| open(path, options, progress).map(Input::from), query)
+    query_with_retry(|| open(path, options, progress).map(Input::from), query)
 }
 
 /// Like [`with`], but calls `open` to open the input.
-pub(crate) fn query_with_retry_if_files_change<Input: AsRef<Opened>, T>(
+pub(crate) fn query_with_retry<Input: AsRef<Opened>, T>(
     open: impl Fn() -> Result<Input, Error>,
     mut query: impl FnMut(&Input) -> T,
 ) -> Result<(Input, T), Error> {

@@ -124,7 +124,7 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
 }
 
 /// Whether files beside `path` may continue it, so that its manifest alone is no answer.
-pub(crate) fn may_have_deltas_or_wal_chunks(path: &Path) -> bool {
+pub(crate) fn may_have_continuation(path: &Path) -> bool {
     let is_base_of_continuous_archive = BaseSnapshot::parse(path).is_some();
     is_base_of_continuous_archive || FullOrDeltaSnapshotName::parse(path).is_some()
 }

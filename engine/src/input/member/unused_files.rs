@@ -67,10 +67,7 @@ impl StrayKind {
 
 impl Opened {
     /// Lists everything in this member's data dir and WAL dir that is not part of its state.
-    pub(crate) fn list_extra_files_in_data_dir(
-        &self,
-        progress: &dyn Progress,
-    ) -> Result<Vec<Entry>, Interrupted> {
+    pub(crate) fn extra_files(&self, progress: &dyn Progress) -> Result<Vec<Entry>, Interrupted> {
         let Some(files) = self.member_files() else { return Ok(Vec::new()) };
         if !self.has_member_dir() {
             return Ok(Vec::new());
@@ -122,7 +119,7 @@ impl Opened {
         }
 
         let mut unused_files = Vec::new();
-        for entry in self.list_extra_files_in_data_dir(&Silent)? {
+        for entry in self.extra_files(&Silent)? {
             let path = &entry.path;
             let is_db_from_leader = files.received.iter().any(|(_, received)| received == path);
             if is_db_from_leader || skipped_dirs.iter().any(|dir| path.starts_with(dir)) {

@@ -17,7 +17,7 @@ impl Opened {
     }
 
     /// The index with which the WAL begins according to the name of its first segment.
-    pub(crate) fn raft_index_in_first_segment_name(&self) -> Option<u64> {
+    pub(crate) fn first_segment_index(&self) -> Option<u64> {
         const FIRST_RAFT_INDEX: u64 = 1;
         self.member_files()?.segments.first().map(|(name, _path)| name.index.max(FIRST_RAFT_INDEX))
     }
@@ -32,7 +32,7 @@ impl Opened {
     }
 
     /// The highest committed index, if a server stops reading the WAL before that entry.
-    pub(crate) fn committed_index_beyond_end_of_wal(&self) -> Option<u64> {
+    pub(crate) fn commit_beyond_wal(&self) -> Option<u64> {
         let wal = self.raft_files()?.as_log();
         let last_snapshot_index = wal.snapshots.iter().map(|record| record.index()).max();
         let last_readable_index = wal.last_index().max(last_snapshot_index).unwrap_or_default();

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{
     Error,
     image::{DbContentChanges, patch_with},
-    kv::Written,
+    kv::NewRecord,
 };
 use crate::{
     base::collections::{CollectTree, StableSort},
@@ -64,7 +64,7 @@ pub(crate) struct DeltaApplier<'a> {
     db: Db<'a>,
     /// The revision after the deltas that were applied so far.
     pub revision: i64,
-    written: Vec<Written>,
+    written: Vec<NewRecord>,
     leases: BTreeMap<i64, Lease>,
     /// The lease of each key that an event has attached to one.
     key_leases: BTreeMap<Vec<u8>, i64>,
@@ -133,7 +133,7 @@ impl<'a> DeltaApplier<'a> {
 
         self.revision = position.main;
         for (key, record) in records {
-            self.written.push(Written { key, value: record.encode_to_vec() });
+            self.written.push(NewRecord { key, value: record.encode_to_vec() });
             match record.lease {
                 0 => self.key_leases.remove(&record.key),
                 lease => self.key_leases.insert(record.key, lease),

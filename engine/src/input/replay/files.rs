@@ -121,7 +121,7 @@ impl RaftFiles {
     }
 
     /// Describes the start of each segment, in order. Each segment is read up to its first damage.
-    pub(crate) fn joints(&self) -> Vec<SegmentBoundary> {
+    pub(crate) fn segment_boundaries(&self) -> Vec<SegmentBoundary> {
         let mut previous_end_crc = None;
         let mut boundaries = Vec::new();
         for (name, source) in self.segments.borrow_owner() {

@@ -3,7 +3,7 @@
 
 use std::{iter::Peekable, vec};
 
-use super::{Error, Line, Outcome, State, kv::KeyValues, txn::Chosen};
+use super::{Error, Line, Outcome, State, kv::KeyValues, txn::ChosenBranches};
 use crate::{
     base::ids::MemberId,
     formats::pb::{entry::Decoded, raftpb::ConfState, txnpb::TxnId, wire::EntryRef},
@@ -78,7 +78,7 @@ impl<'s> FromStart<'s> {
         let (mut succeeded, mut writes) = (None, Vec::new());
         if let Decoded::Request(request) = decoded {
             if let Some(txn) = &request.txn {
-                let chosen = Chosen::of(self.state.keys(), txn)?;
+                let chosen = ChosenBranches::of(self.state.keys(), txn)?;
                 succeeded = Some(chosen.succeeds(TxnId::OUTERMOST));
                 writes = chosen.writes_that_run();
             } else {

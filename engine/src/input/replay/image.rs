@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Error, Line, Records, State, kv::Written};
+use super::{Error, Line, Records, State, kv::NewRecord};
 use crate::{
     formats::bolt::{
         Db,
@@ -21,7 +21,7 @@ pub(crate) struct DbContentChanges {
     /// All records of the other small buckets that changed.
     pub buckets: Vec<(&'static str, Records)>,
     /// The new records of bucket `key`, in revision order.
-    pub new_key_records: Vec<Written>,
+    pub new_key_records: Vec<NewRecord>,
 }
 
 /// Creates the pages that turn a copy of `db` into the db that the member would have after

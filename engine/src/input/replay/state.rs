@@ -5,7 +5,7 @@ use super::{
     alarm::{Alarms, Restrictions},
     auth::Auth,
     image,
-    kv::{Interval, KeyValues, Written},
+    kv::{Interval, KeyValues, NewRecord},
     lease::Leases,
     membership::Membership,
     txn::{self, Reads},
@@ -409,7 +409,7 @@ impl<'a> State<'a> {
     }
 
     fn put(&mut self, put: &PutRequest) -> Result<Result<(), Refusal>, Error> {
-        if let Err(refusal) = txn::admit_put(&self.keys, &self.leases, put)? {
+        if let Err(refusal) = txn::check_put(&self.keys, &self.leases, put)? {
             return Ok(Err(refusal));
         }
         txn::put(&mut self.keys.write(), put)
@@ -482,7 +482,7 @@ impl<'a> State<'a> {
     }
 
     /// The new records for bucket `key`, in revision order.
-    pub(super) fn into_new_records(self) -> Vec<Written> {
+    pub(super) fn into_new_records(self) -> Vec<NewRecord> {
         self.keys.into_new_records()
     }
 

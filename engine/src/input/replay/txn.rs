@@ -81,7 +81,7 @@ pub fn check_all(
     txn: &TxnRequest,
     reads: Reads,
 ) -> Result<Result<(), Refusal>, Error> {
-    Ok(Chosen::of(keys, txn)?.check(keys, leases, reads)?)
+    Ok(ChosenBranches::of(keys, txn)?.check(keys, leases, reads)?)
 }
 
 /// Applies a transaction.
@@ -94,7 +94,7 @@ pub fn apply(
     txn: &TxnRequest,
     reads: Reads,
 ) -> Result<Result<(), Refusal>, Error> {
-    let chosen = Chosen::of(keys, txn)?;
+    let chosen = ChosenBranches::of(keys, txn)?;
     if let Err(refusal) = chosen.check(keys, leases, reads)? {
         return Ok(Err(refusal));
     }
@@ -142,14 +142,14 @@ pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
 
 /// The selected branch of a transaction and of all transactions nested in it.
 #[derive(Debug)]
-pub(crate) struct Chosen<'t> {
+pub(crate) struct ChosenBranches<'t> {
     txn: &'t TxnRequest,
     /// The result of each transaction's conditions. Undefined for a transaction in a branch that is
     /// not executed.
     success: Vec<bool>,
 }
 
-impl<'t> Chosen<'t> {
+impl<'t> ChosenBranches<'t> {
     /// Evaluates the conditions of `txn`, and of the nested transactions in the selected branches.
     ///
     /// # Errors
@@ -261,7 +261,7 @@ fn check_op(
     op: &RequestOp,
 ) -> Result<Result<(), Refusal>, mvcc::Error> {
     match &op.request {
-        Some(Request::Put(put)) => admit_put(keys, leases, put),
+        Some(Request::Put(put)) => check_put(keys, leases, put),
         Some(Request::Range(range)) => Ok(check_range(keys, range)),
         Some(Request::DeleteRange(_) | Request::Txn(_)) | None => Ok(Ok(())),
     }
@@ -269,7 +269,7 @@ fn check_op(
 
 /// Checks a put before it is executed: its lease must exist, and so must its key if it keeps the
 /// old value or lease.
-pub(crate) fn admit_put(
+pub(crate) fn check_put(
     keys: &impl Keys,
     leases: &Leases,
     put: &PutRequest,
@@ -306,7 +306,7 @@ fn check_copy_limit(bytes: u64) -> Result<(), Error> {
     }
 }
 
-/// Executes a put, which must have passed [`admit_put`].
+/// Executes a put, which must have passed [`check_put`].
 ///
 /// # Errors
 /// If the db is damaged. `Ok(Err(_))` means that the key whose value or lease should be kept no

@@ -11,7 +11,7 @@ use siphasher::sip::SipHasher13;
 
 use super::{
     FullOrDeltaSnapshotName, GeneratedName, dates::is_month_or_weekday, mask_varying_parts,
-    path_before_backup_was_renamed_aside,
+    original_path_of_kept,
 };
 use crate::input::archive::has_packed_extension;
 
@@ -23,7 +23,7 @@ const MAX_DAYS_IN_MONTH: u8 = 31;
 /// Returns a path that is the same for all backups of one job, with `#` in place of the parts that
 /// vary. A number in a folder tells clusters apart and stays, unless it is a part of a date.
 pub(crate) fn backup_job_pattern(path: &Path) -> PathBuf {
-    if let Some(original) = path_before_backup_was_renamed_aside(path) {
+    if let Some(original) = original_path_of_kept(path) {
         return backup_job_pattern(&original);
     }
 

@@ -22,7 +22,7 @@ pub(crate) fn path_for_displaced_backup(
 }
 
 /// Reverses [`path_for_displaced_backup`]. Returns `None` for a file without such a name.
-pub(crate) fn path_before_backup_was_renamed_aside(kept: &Path) -> Option<PathBuf> {
+pub(crate) fn original_path_of_kept(kept: &Path) -> Option<PathBuf> {
     let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(KEPT_INFIX)?;
     let (revision_and_counter, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
 

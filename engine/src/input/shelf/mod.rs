@@ -27,11 +27,11 @@ pub(crate) use generated_name::GeneratedName;
 pub use generated_name::Suspect;
 pub use job::Shard;
 pub(crate) use job::backup_job_pattern;
-pub(crate) use kept::{path_before_backup_was_renamed_aside, path_for_displaced_backup};
+pub(crate) use kept::{original_path_of_kept, path_for_displaced_backup};
 pub(crate) use marks::{marks, set_marks};
 pub(crate) use names::{
-    NameHint, has_non_backup_extension, is_named_like_backup_not_status_marker,
-    is_named_like_credentials, is_unfinished,
+    NameHint, has_non_backup_extension, is_named_like_credentials, is_unfinished,
+    looks_like_failed_backup,
 };
 pub(crate) use node_files::{backup_of, is_node_files_path, node_files_path_of};
 pub(crate) use path_pattern::mask_varying_parts;

@@ -99,7 +99,7 @@ impl NameHint {
 
 /// Whether an empty or zeroed file at `path` is a failed backup by its name, and not a marker such
 /// as `backup.done`.
-pub(crate) fn is_named_like_backup_not_status_marker(path: &Path) -> bool {
+pub(crate) fn looks_like_failed_backup(path: &Path) -> bool {
     let name = lowercase_file_name(path);
     let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
     let looks_like_backup = has_backup_word(&name)

@@ -31,7 +31,7 @@ pub(crate) struct RetentionCandidate {
     pub revision: Option<i64>,
     pub member: Option<MemberId>,
     /// Why it counts for no rule.
-    pub reason_to_exempt_from_policy: Option<&'static str>,
+    pub exemption_reason: Option<&'static str>,
     /// Whether the node's certificates and configuration were saved with it.
     pub has_node_files: bool,
     pub was_just_saved: bool,
@@ -40,8 +40,7 @@ pub(crate) struct RetentionCandidate {
 impl RetentionCandidate {
     /// Why this backup is kept without counting for any rule, if it is.
     fn exemption_from_rules(&self, now: Time) -> Option<&'static str> {
-        self.reason_to_exempt_from_policy
-            .or((self.time_by_writer_clock > now).then_some(DATED_IN_FUTURE))
+        self.exemption_reason.or((self.time_by_writer_clock > now).then_some(DATED_IN_FUTURE))
     }
 
     /// Whether this backup, which is listed after `peak`, shows that the revision went backwards.
@@ -330,7 +329,7 @@ fn backups_in_same_period<'b>(
 /// Those that the caller has exempted from the policy are left out.
 fn redate_and_sort_by_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
-    backups.retain(|listed| listed.backup.reason_to_exempt_from_policy.is_none());
+    backups.retain(|listed| listed.backup.exemption_reason.is_none());
     backups.stable_sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {

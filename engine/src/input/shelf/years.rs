@@ -202,7 +202,7 @@ impl SimulatedDirectory {
             stored_at: Time::from_seconds(backup.actually_taken_at),
             revision: Some(backup.timeline_and_revision.revision),
             member: None,
-            reason_to_exempt_from_policy: backup.is_from_partitioned_member.then_some("no leader"),
+            exemption_reason: backup.is_from_partitioned_member.then_some("no leader"),
             has_node_files: backup.has_node_files,
             was_just_saved: backup.actually_taken_at == new_backup.actually_taken_at,
         }));

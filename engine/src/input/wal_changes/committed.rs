@@ -54,7 +54,7 @@ impl<'a> Entries<'a> {
 
         let report = stored.and_then(|stored| stored.report);
         let is_alone = report.map_or_else(|| is_only_voter(log), |report| report.target.alone);
-        let forced_at = log.position_of_last_overwrite_by_force_new_cluster(is_alone);
+        let forced_at = log.last_forced_overwrite(is_alone);
         let effective = entries.effective_positions();
         entries.split_into_runs(log, &effective, forced_at);
 
@@ -66,7 +66,7 @@ impl<'a> Entries<'a> {
         entries.mark_replaced(&effective, forced_at);
 
         if let Some((forced_at, skipped_to)) =
-            forced_at.zip(log.last_index_discarded_by_force_new_cluster(is_alone))
+            forced_at.zip(log.last_force_discarded_index(is_alone))
         {
             // A server skips the new entries whose indexes its db seems to contain.
             let Self { all, runs, .. } = &mut entries;

@@ -105,8 +105,7 @@ impl WalExtent {
 
         // In a damaged WAL, the name of the first segment can show that its first entries are lost.
         let is_damaged = opened.raft_files().is_some_and(|files| files.as_log().behind.is_some());
-        let first_lost =
-            opened.raft_index_in_first_segment_name().filter(|index| is_damaged && *index < first);
+        let first_lost = opened.first_segment_index().filter(|index| is_damaged && *index < first);
         gaps.extend(first_lost.map(|lost| revisions.gap(GapCause::LostEntries, lost, first - 1)));
         if !wal.begins_with_empty_store() {
             let first = first_lost.unwrap_or(first);

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     base::parallel,
     base::progress::{Interrupted, Progress},
-    input::clock::{LogClock, LogTimes, PutTimes, Signed},
+    input::clock::{EntryProposer, LogClock, LogTimes, PutTimes},
     input::replay::kv::Interval,
 };
 
@@ -87,7 +87,7 @@ pub(super) fn follow_keys<'a>(
         }
         let request = changes.get(position)?;
         let times: Vec<_> = request.writes.iter().map(put_times).collect();
-        Some((position, Signed::of_entry(entries.all[position]), request, times))
+        Some((position, EntryProposer::of_entry(entries.all[position]), request, times))
     };
     let mut tracker = KeyTracker {
         puts: BTreeMap::new(),

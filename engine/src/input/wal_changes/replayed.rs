@@ -20,7 +20,7 @@ use crate::{
     input::clock::RequestOrigin,
     input::replay::{
         self, Executed, FromStart, Line, Refusal, empty_db,
-        kv::{Interval, Written},
+        kv::{Interval, NewRecord},
     },
     keyspace::schema::{MetaRecords, Store},
 };
@@ -164,7 +164,7 @@ impl<'a> LatestValues<'a> {
         &mut self,
         parsed: &ParsedRequest<'a>,
         executed: &Executed,
-        mut records: &[Written],
+        mut records: &[NewRecord],
     ) -> Vec<WriteProof<'a>> {
         let mut has_write_run = executed.writes.iter();
         let proof = |operation: &Operation<'a>| {
@@ -180,7 +180,7 @@ impl<'a> LatestValues<'a> {
     }
 
     /// Returns the proof of a put that wrote `record`, and remembers the value of its key.
-    fn prove_put(&mut self, put: &Operation<'a>, record: Option<&Written>) -> WriteProof<'a> {
+    fn prove_put(&mut self, put: &Operation<'a>, record: Option<&NewRecord>) -> WriteProof<'a> {
         let Some((record, kv)) = record.and_then(|it| Some((it, decode(it)?))) else {
             return WriteProof::default();
         };
@@ -202,7 +202,7 @@ impl<'a> LatestValues<'a> {
     fn prove_delete(
         &mut self,
         operation: &Operation<'a>,
-        records: &mut &[Written],
+        records: &mut &[NewRecord],
     ) -> WriteProof<'a> {
         let keys = match operation.kind {
             WriteKind::RevokeLease => Interval::ALL,
@@ -231,6 +231,6 @@ impl<'a> LatestValues<'a> {
     }
 }
 
-fn decode(record: &Written) -> Option<KeyValueRef<'_>> {
+fn decode(record: &NewRecord) -> Option<KeyValueRef<'_>> {
     KeyValueRef::decode(&record.value).ok()
 }

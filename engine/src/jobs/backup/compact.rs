@@ -16,8 +16,8 @@ use crate::{
     jobs::{
         Input, Output, Planned, Removed, StateRead, at,
         writing::{
-            OutputKind, Replacement, file_or_object, findings, refuse_dry_stream, scratch, sources,
-            target, verified, write_while_verifying,
+            OutputKind, Replacement, findings, refuse_dry_stream, scratch, sources, target,
+            verified, write_file_or_object, write_while_verifying,
         },
     },
     keyspace::mvcc::{Cut, KeySpace},
@@ -91,7 +91,7 @@ pub fn compact(
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
     let write = |out: &Path| compact_locally(path, out, options, progress);
-    file_or_object((path, out), &options.reading.unpacking, progress, write, |compacted| {
+    write_file_or_object((path, out), &options.reading.unpacking, progress, write, |compacted| {
         (&mut compacted.output, Some(&mut compacted.planned))
     })
 }
@@ -110,12 +110,9 @@ fn compact_locally(
     let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
     let (reading, _) = at::resolve(path, &options.reading, 0, at::Reach::Db, progress)?;
     let options = &Options { reading, ..options.clone() };
-    Input::open_and_run_without_retry(
-        path,
-        &options.reading.with_adjacent_wal(),
-        progress,
-        |input| compact_input(input, out, &target, stream, options, progress),
-    )
+    Input::open_and_run_once(path, &options.reading.with_adjacent_wal(), progress, |input| {
+        compact_input(input, out, &target, stream, options, progress)
+    })
 }
 
 /// Compacts the opened `input` into `target`, and describes the result. `stream` is the opened

@@ -56,7 +56,7 @@ pub fn convert(
 
     let Options { reading, packing, dry_run } = options.clone();
     let options = save::Options {
-        reading: reading.with_only_file_access_options(),
+        reading: reading.file_access_only(),
         packing,
         dry_run,
         ..save::Options::default()
@@ -65,7 +65,7 @@ pub fn convert(
     let modified = || reading.unpacking.file_metadata(path).ok()?.map(|file| file.modified);
     let created: Option<Time> = options.packing.created.or_else(modified);
 
-    Input::open_and_run_without_retry(path, &options.reading, progress, |input| {
+    Input::open_and_run_once(path, &options.reading, progress, |input| {
         if input.located().db != path {
             return refuse_directory();
         }

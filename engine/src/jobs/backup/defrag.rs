@@ -82,7 +82,7 @@ pub fn write_copy(
     }
 
     let reading = member::Options { no_wal: true, ..member::Options::new(options.access) };
-    Input::open_and_run_without_retry(path, &reading, progress, |input| {
+    Input::open_and_run_once(path, &reading, progress, |input| {
         copy_db(input, out, options, progress)
     })
     .map_err(|error| match error.kind() {

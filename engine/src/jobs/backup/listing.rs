@@ -94,7 +94,7 @@ impl Listing {
             stored_at: file.modified,
             revision: Some(name.revision),
             member: None,
-            reason_to_exempt_from_policy: name.suspect.map(Suspect::as_str),
+            exemption_reason: name.suspect.map(Suspect::as_str),
             has_node_files: false,
             was_just_saved: *name == new,
         }));

@@ -112,7 +112,7 @@ pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Resul
     refuse_moment(reading)?;
     let unpacking = &reading.unpacking;
     let series = match crate::input::member::is_continuous(path, unpacking) {
-        true => unpacking.multi_file_backup_unpacked_from(path),
+        true => unpacking.cached_series(path),
         false => match unpacking.unpack_series(path, reading.access, progress) {
             Err(error) if error.is_missing() => None,
             series => series.map_err(archive_error_at(path))?,
@@ -308,7 +308,7 @@ impl Survey<'_> {
         let unpacking = &self.reading.unpacking;
         let contents = run.contents(unpacking)?;
         let mut pieces = Vec::new();
-        for after in &contents.raft_index_before_each_wal_dir {
+        for after in &contents.wal_dir_starts {
             pieces.extend(self.list_pieces(&run.folder_for_entries_after(*after))?);
         }
         found.pieces += pieces.len() as u64;
@@ -327,7 +327,7 @@ impl Survey<'_> {
             .base_snapshots
             .iter()
             .map(|base| base.index)
-            .chain(contents.raft_index_before_each_wal_dir.iter().copied());
+            .chain(contents.wal_dir_starts.iter().copied());
         let expected_indexes = Vec::from_iter(
             expected_indexes.chain(sound.iter().map(|(piece, _)| piece.preceding_index)),
         );

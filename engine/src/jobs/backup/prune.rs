@@ -31,7 +31,7 @@ use crate::{
     input::container::Facts,
     input::member,
     input::member::{BackupFacts, SeriesGrouping, group_into_series},
-    input::shelf::path_before_backup_was_renamed_aside,
+    input::shelf::original_path_of_kept,
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
         Suspect, backup_of, is_node_files_path,
@@ -421,7 +421,7 @@ fn numbered_series(
     let newest_first = Vec::from_iter(oldest_first(&facts).into_iter().rev());
     let sorted = Vec::from_iter(newest_first.iter().map(|position| &facts[*position]));
     let mut series_by_position = BTreeMap::new();
-    let series = group_into_series(&sorted, SeriesGrouping::ClusterIdElsePathPatternAndMembers);
+    let series = group_into_series(&sorted, SeriesGrouping::ForPruning);
     for (number, ranks) in series.into_iter().enumerate() {
         for rank in ranks {
             let revision = sorted[rank].revision;
@@ -648,10 +648,9 @@ impl<'i> PendingBackup<'i> {
             stored_at: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),
-            reason_to_exempt_from_policy: Suspect::of(path)
+            exemption_reason: Suspect::of(path)
                 .map(Suspect::as_str)
-                .or(path_before_backup_was_renamed_aside(path)
-                    .map(|_| "replaced by a backup that may be worse")),
+                .or(original_path_of_kept(path).map(|_| "replaced by a backup that may be worse")),
             has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
             was_just_saved: self.is_new,
         }

@@ -142,7 +142,7 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let (reading, _) = at::resolve(path, &job.options.reading, 0, at::Reach::Db, job.progress)?;
     let reading = &reading.with_adjacent_wal();
 
-    Input::open_and_run_without_retry(path, reading, job.progress, |input| {
+    Input::open_and_run_once(path, reading, job.progress, |input| {
         input.require_complete_and_consistent(reading, job.progress)?;
         let selected = input.at_moment(reading, job.progress)?;
 

@@ -187,7 +187,7 @@ fn verify_non_db_input(
     }
 
     // An archive inside a tar or zip file is verified by `verify_opened_input`.
-    let must_be_unpacked_first = unpacking.multi_file_backup_unpacked_from(path).is_some();
+    let must_be_unpacked_first = unpacking.cached_series(path).is_some();
     if !must_be_unpacked_first && member::is_continuous(path, unpacking) {
         return verify_continuous_archive(path, reading, progress).map(Some);
     }
@@ -202,7 +202,7 @@ fn verify_opened_input(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Verified, Error> {
-    input.refuse_empty_data_dir_mistaken_for_backup()?;
+    input.refuse_empty_data_dir()?;
 
     // Only unpacking has shown what the file is.
     if input.is_continuous_archive() {

@@ -107,7 +107,7 @@ pub fn carve<T, S: Sink<T>>(
     let reading = member::Options { no_wal: true, ..options.reading.without_salvage() };
     ask(path, &reading, progress, |input| {
         let (mut sink, mut sink_failure) = (begin(), None);
-        let carver = Carver::new(input.bytes(), options.limits, progress).map_err(named)?;
+        let carver = Carver::new(input.bytes(), options.limits, progress).map_err(to_job_error)?;
 
         // The fate of a record can only be read once all keys are known. If there are many records,
         // only their keys stay in memory, and the file is carved a second time.
@@ -120,7 +120,7 @@ pub fn carve<T, S: Sink<T>>(
 
         if count > 0 {
             let fates =
-                Fates::read(input.bytes(), keys, options.limits, progress).map_err(named)?;
+                Fates::read(input.bytes(), keys, options.limits, progress).map_err(to_job_error)?;
             let mut push = |record: &salvage::Carved<'_>| {
                 sink_failure =
                     sink.push(render(Carved::of(record, &fates, !options.no_values))).err();
@@ -159,11 +159,11 @@ fn for_each_selected<'a>(
         count += 1;
         visit(record)
     });
-    carved.map_err(named).map(|()| count)
+    carved.map_err(to_job_error).map(|()| count)
 }
 
 /// Unwraps an error about pages, so that it reads the same as in other jobs.
-pub(crate) fn named(error: salvage::Error) -> Error {
+pub(crate) fn to_job_error(error: salvage::Error) -> Error {
     match error {
         salvage::Error::Bolt(error) => error.into(),
         error => error.into(),

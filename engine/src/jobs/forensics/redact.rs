@@ -17,7 +17,7 @@ use crate::{
     input::member::{self, Committed},
     jobs::{
         Input, Output, Planned,
-        writing::{OutputKind, file_or_object, file_target, sources},
+        writing::{OutputKind, file_target, sources, write_file_or_object},
     },
     keyspace::snapshot::Digest,
 };
@@ -102,11 +102,11 @@ pub fn redact(
     let write = |out: &Path| {
         let target =
             file_target(&sources(path, &reading), out, OutputKind::RedactedCopy, progress)?;
-        Input::open_and_run_without_retry(path, &reading, progress, |input| {
+        Input::open_and_run_once(path, &reading, progress, |input| {
             redact_input(input, out, &target, options, progress)
         })
     };
-    file_or_object((path, out), &options.unpacking, progress, write, |redacted| {
+    write_file_or_object((path, out), &options.unpacking, progress, write, |redacted| {
         (&mut redacted.output, Some(&mut redacted.planned))
     })
 }

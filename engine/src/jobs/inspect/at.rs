@@ -79,7 +79,7 @@ pub fn at(
         moment: Some(Moment::At(time)),
         ..reading.with_needed_content(NeededContent::Records).following_moment()
     };
-    ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
+    ask(path, &reading, progress, |input| choose(input, time, RevisionChoice::Possible, progress))
 }
 
 /// Finds the newest revision that was certainly written before `time`. It has no write of `time` or
@@ -97,12 +97,12 @@ pub fn before(
         moment: Some(Moment::Before(time)),
         ..reading.with_needed_content(NeededContent::Records).following_moment()
     };
-    ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
+    ask(path, &reading, progress, |input| choose(input, time, RevisionChoice::Certain, progress))
 }
 
 /// Which revision to choose if the timing information leaves a range of candidates.
 #[derive(Clone, Copy)]
-pub(crate) enum Wanted {
+pub(crate) enum RevisionChoice {
     /// The newest revision that may have been written by the time.
     Possible,
     /// The newest revision that was certainly written by the time.
@@ -116,7 +116,7 @@ pub(crate) enum Wanted {
 pub(crate) fn choose(
     input: &Input,
     time: Time,
-    wanted: Wanted,
+    wanted: RevisionChoice,
     progress: &dyn Progress,
 ) -> Result<At, Error> {
     let refusal = |cause| Error::new(cause).at(&input.located().path);
@@ -150,14 +150,14 @@ pub(crate) fn choose(
     }
 
     let from_file_names = input
-        .revision_times_from_file_names
+        .file_name_times
         .iter()
         .filter(|file| file.written_by <= time)
         .map(|file| file.revision)
         .max();
     // A file name only shows that a revision is early enough. It rules out no later revision, so it
     // is no evidence for the newest possible one.
-    let from_file_names = from_file_names.filter(|_| !matches!(wanted, Wanted::Possible));
+    let from_file_names = from_file_names.filter(|_| !matches!(wanted, RevisionChoice::Possible));
     let certain = clock
         .known_by(time)
         .max(measured)
@@ -172,9 +172,9 @@ pub(crate) fn choose(
     }
 
     let revision = match wanted {
-        Wanted::Possible => possible,
-        Wanted::Earliest => certain.unwrap_or(oldest).max(oldest),
-        Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
+        RevisionChoice::Possible => possible,
+        RevisionChoice::Earliest => certain.unwrap_or(oldest).max(oldest),
+        RevisionChoice::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
             let message = format!(
                 "no revision in the file is known to have been written before {time}: revisions {oldest} to {possible} may be earlier or later than that time. Review the changes in those revisions and specify a revision number"
             );

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-use super::at::{At, Wanted, select_as};
+use super::at::{At, RevisionChoice, select_as};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
     formats::bolt::Passes,
-    input::member::{self, Committed, InputKind, LikelihoodOfHavingWal, Moment},
+    input::member::{self, Committed, InputKind, Moment, WalLikelihood},
     jobs::{
         Input, KeyName, Long, Record, Sink, StateRead, ask,
         reading::{ask::add_path_and_hint, json, sink::sink_error},
@@ -60,8 +60,9 @@ impl Options {
     ) -> Result<[Option<At>; 2], Error> {
         let readings = self.readings(before, after)?;
         let select_side = |side: usize, path| {
-            let select =
-                |moment| select_as(path, &readings[side], (moment, Wanted::Earliest), progress);
+            let select = |moment| {
+                select_as(path, &readings[side], (moment, RevisionChoice::Earliest), progress)
+            };
             moments[side].map(select).transpose()
         };
         let selections = [select_side(0, before)?, select_side(1, after.unwrap_or(before))?];
@@ -88,7 +89,7 @@ impl Options {
             if let Some(moment) = self.moments[side].or(self.reading.moment).filter(|_| !is_chosen)
             {
                 let selected =
-                    select_as(path, &readings[side], (moment, Wanted::Certain), progress)?;
+                    select_as(path, &readings[side], (moment, RevisionChoice::Certain), progress)?;
                 *revision = Some(selected.revision);
                 options.selected[side] = Some(selected.reading);
             }
@@ -101,20 +102,16 @@ impl Options {
     fn readings(&self, before: &Path, after: Option<&Path>) -> Result<[member::Options; 2], Error> {
         let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
         let [before_rank, after_rank] =
-            [before, after].map(|path| LikelihoodOfHavingWal::of(path, &self.reading));
+            [before, after].map(|path| WalLikelihood::of(path, &self.reading));
         if self.reading.wal_dir.is_some()
             && before_rank == after_rank
-            && before_rank != LikelihoodOfHavingWal::File
+            && before_rank != WalLikelihood::File
         {
             let message = "cannot use a separate WAL dir in this comparison because the WAL could belong to either data dir";
             return Err(Cause::Option(message.into()).into());
         }
         Ok([before_rank < after_rank, after_rank < before_rank].map(|is_outranked| {
-            if is_outranked {
-                self.reading.with_only_file_access_options()
-            } else {
-                self.reading.clone()
-            }
+            if is_outranked { self.reading.file_access_only() } else { self.reading.clone() }
         }))
     }
 }
@@ -233,7 +230,8 @@ pub fn diff<T, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Diff<S>, Error> {
     let options = &options.at_moments(before, after, progress)?;
-    let compare = |sides: [One<'_, '_>; 2]| compare(sides, options, progress, &render, &begin);
+    let compare =
+        |sides: [DiffInput<'_, '_>; 2]| compare(sides, options, progress, &render, &begin);
     let (answer, states) = ask_both(before, after, options, progress, compare)?;
     Ok(Diff { answer, states })
 }
@@ -248,7 +246,7 @@ pub(crate) fn ask_both<T>(
     after: Option<&Path>,
     options: &Options,
     progress: &dyn Progress,
-    question: impl Fn([One<'_, '_>; 2]) -> Result<T, Error>,
+    question: impl Fn([DiffInput<'_, '_>; 2]) -> Result<T, Error>,
 ) -> Result<(T, Vec<StateRead>), Error> {
     let [first, second] = options.readings(before, after)?;
     let side_options = |side: usize, reading, revision: Option<i64>| {
@@ -304,20 +302,20 @@ fn with_key_space<T>(
     input: &Input,
     path: &Path,
     progress: &dyn Progress,
-    job: impl Fn(One<'_, '_>) -> Result<T, Error>,
+    job: impl Fn(DiffInput<'_, '_>) -> Result<T, Error>,
 ) -> Result<T, Error> {
     input.require_db_records()?;
     let result = input.verify_pages_and_scan(Passes::Several, progress, |db| {
         let space = KeySpace::open(&Store::new(*db))
             .map_err(|error| input.add_context_to_mvcc_error(error))?;
-        job(One { space: &space, path, committed: input.committed() })
+        job(DiffInput { space: &space, path, committed: input.committed() })
     });
     result.map_err(|error| add_path_and_hint(input, error))?
 }
 
 /// The open key space of one side of the comparison.
 #[derive(Clone, Copy)]
-pub(crate) struct One<'c, 'a> {
+pub(crate) struct DiffInput<'c, 'a> {
     space: &'c KeySpace<'a>,
     path: &'c Path,
     pub(crate) committed: Committed,
@@ -328,7 +326,7 @@ pub(crate) struct One<'c, 'a> {
 /// # Errors
 /// If a page or record is damaged, or a revision is compacted or not reached.
 pub(crate) fn keys<'a>(
-    [before, after]: [One<'_, 'a>; 2],
+    [before, after]: [DiffInput<'_, 'a>; 2],
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<([Side; 2], mvcc::Diff<'a>), Error> {
@@ -338,8 +336,8 @@ pub(crate) fn keys<'a>(
         &options.prefix,
         progress,
     );
-    let compared = compared.map_err(|error| about(error, before, after))?;
-    let side = |input: One<'_, '_>, revision| Side {
+    let compared = compared.map_err(|error| add_input_path(error, before, after))?;
+    let side = |input: DiffInput<'_, '_>, revision| Side {
         path: input.path.to_path_buf(),
         revision,
         compact_revision: input.space.compact_revision(),
@@ -351,7 +349,7 @@ pub(crate) fn keys<'a>(
 
 /// Compares both sides, and passes each difference to a new sink.
 fn compare<T, S: Sink<T>>(
-    sides: [One<'_, '_>; 2],
+    sides: [DiffInput<'_, '_>; 2],
     options: &Options,
     progress: &dyn Progress,
     render: impl Fn(Difference) -> T,
@@ -371,7 +369,7 @@ fn compare<T, S: Sink<T>>(
 
     let mut sink = begin(&head);
     for difference in compared.differences() {
-        let difference = difference.map_err(|error| about(error, before, after))?;
+        let difference = difference.map_err(|error| add_input_path(error, before, after))?;
         let difference = Difference::from_mvcc(&difference, options.values, before, after);
         sink.push(render(difference)).map_err(sink_error)?;
     }
@@ -382,11 +380,11 @@ impl Difference {
     fn from_mvcc(
         compared: &mvcc::Difference<'_>,
         with_values: bool,
-        before: One<'_, '_>,
-        after: One<'_, '_>,
+        before: DiffInput<'_, '_>,
+        after: DiffInput<'_, '_>,
     ) -> Self {
         let convert = |record: &mvcc::Record<'_>| Record::from_db_record(record, with_values);
-        let is_uncommitted = |side: One<'_, '_>, record: Option<&mvcc::Record<'_>>| {
+        let is_uncommitted = |side: DiffInput<'_, '_>, record: Option<&mvcc::Record<'_>>| {
             record.is_some_and(|record| side.committed.lacks(record.key.revision.main))
         };
         Self {
@@ -404,7 +402,11 @@ impl Difference {
 
 /// Adds a path to an error of the comparison. An error about a revision gets the path of the input
 /// whose revisions it quotes. Damage may be in either input, so it gets both paths.
-pub(crate) fn about(error: mvcc::Error, before: One<'_, '_>, after: One<'_, '_>) -> Error {
+pub(crate) fn add_input_path(
+    error: mvcc::Error,
+    before: DiffInput<'_, '_>,
+    after: DiffInput<'_, '_>,
+) -> Error {
     let comes_from = |space: &KeySpace<'_>| match &error {
         mvcc::Error::Compacted { compact_revision, current_revision, .. }
         | mvcc::Error::Future { compact_revision, current_revision, .. } => {

@@ -19,7 +19,7 @@ use crate::{
             index::IndexScope,
             past::{
                 ChangeMerger, SearchedRevisions, TimeCutoff, WalHistory, is_before_range_end,
-                nearest_revision_readable_from_db,
+                nearest_db_revision,
             },
             versions::VersionGapDetector,
         },
@@ -122,7 +122,7 @@ pub fn history(
         .searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
-        let db_revision = nearest_revision_readable_from_db(input, &space, revision, options.past)?;
+        let db_revision = nearest_db_revision(input, &space, revision, options.past)?;
         let key = options.key.as_slice();
         let scope = IndexScope::HistoryOfKey { key, revision: db_revision };
         let index = input.index_for(scope, &reading, progress)?;
@@ -148,7 +148,7 @@ pub fn history(
             shown_values: ShownValues::new(options.no_values, options.no_secrets),
         };
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let filter = since.listed(
+        let filter = since.change_filter(
             options.since,
             revision,
             TimeCutoff::for_damaged_input(input, &reading, &clock),
@@ -180,5 +180,5 @@ pub fn history(
         };
         Ok((history, since))
     })
-    .map(Since::noted)
+    .map(Since::add_to_state)
 }

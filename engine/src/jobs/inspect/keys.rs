@@ -14,7 +14,7 @@ use crate::{
         reading::{
             index::{IndexScope, KeyRange},
             key_value::{copy_batch, copy_without_value},
-            past::{WalHistory, nearest_revision_readable_from_db},
+            past::{WalHistory, nearest_db_revision},
             sink::sink_error,
         },
         require_non_negative_revision,
@@ -219,8 +219,7 @@ fn list_keys(
     emit: &mut dyn FnMut(&Head, KeyValue) -> Result<(), Error>,
 ) -> Result<Head, Error> {
     let space = input.key_space(progress)?;
-    let db_revision =
-        nearest_revision_readable_from_db(input, &space, options.revision, options.past)?;
+    let db_revision = nearest_db_revision(input, &space, options.revision, options.past)?;
     let (scope, range) = match &options.which {
         Which::Key(key) => {
             (IndexScope::HistoryOfKey { key, revision: db_revision }, KeyRange::single_key(key))

@@ -17,7 +17,7 @@ use crate::{
             change::ChangeDescriber,
             past::{
                 ChangeFilter, ChangeMerger, MergedChange, TimeCutoff, WalHistory,
-                is_before_range_end, nearest_revision_readable_from_db,
+                is_before_range_end, nearest_db_revision,
             },
             sink::sink_error,
             versions::VersionGapDetector,
@@ -131,7 +131,7 @@ pub fn log<T: Send, S: Sink<T>>(
         let mut rows = PendingRows {
             filter: ChangeFilter {
                 first_revision: since.first.max(from.unwrap_or_default()),
-                ..since.listed(options.since, to.unwrap_or_default(), until)
+                ..since.change_filter(options.since, to.unwrap_or_default(), until)
             },
             gap_detector: VersionGapDetector::new(head.compact_revision, span.from),
             tail: options.tail,
@@ -183,20 +183,15 @@ pub fn log<T: Send, S: Sink<T>>(
         }
         Ok((Long { head, sink }, since))
     })
-    .map(Since::noted)
+    .map(Since::add_to_state)
 }
 
 /// Returns the revisions that must be read from the db to list the changes in `span`.
 fn db_span(input: &Input, space: &KeySpace<'_>, span: &Span, past: bool) -> Result<Span, Error> {
-    let to =
-        span.to.map(|to| nearest_revision_readable_from_db(input, space, to, past)).transpose()?;
+    let to = span.to.map(|to| nearest_db_revision(input, space, to, past)).transpose()?;
     let from = match span.from {
         // Before the compaction, the WAL takes the place of the removed records.
-        Some(from @ 1..)
-            if nearest_revision_readable_from_db(input, space, from, past)? != from =>
-        {
-            None
-        }
+        Some(from @ 1..) if nearest_db_revision(input, space, from, past)? != from => None,
         from => from,
     };
     Ok(Span { from, to })

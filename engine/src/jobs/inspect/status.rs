@@ -89,7 +89,7 @@ pub fn status(
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);
         let (statistics, mut findings) =
-            match input.try_verify_pages_and_scan_in_one_pass(Passes::One, progress, count)? {
+            match input.try_checked_scan(Passes::One, progress, count)? {
                 Some(scanned) => {
                     input.note_regular_pages(&scanned, Passes::One, progress)?;
                     (scanned.result?, scanned.findings)

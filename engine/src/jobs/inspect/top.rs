@@ -291,18 +291,17 @@ pub(crate) fn measure<T>(
     // The prediction for an older revision reads the records again.
     let is_newest = options.revision.is_none_or(|it| it == 0) && options.compaction.is_none();
     let passes = if is_newest { Passes::One } else { Passes::Several };
-    let (result, totals) =
-        match input.try_verify_pages_and_scan_in_one_pass(passes, progress, compute_usage)? {
-            Some(scanned) => {
-                input.note_regular_pages(&scanned, passes, progress)?;
-                (scanned.result, scanned.totals)
-            }
-            None => {
-                let db = input.sound_db(progress)?;
-                input.look_for_missing_records(progress)?;
-                (compute_usage(&db), PageMap::read(&db, progress)?.totals())
-            }
-        };
+    let (result, totals) = match input.try_checked_scan(passes, progress, compute_usage)? {
+        Some(scanned) => {
+            input.note_regular_pages(&scanned, passes, progress)?;
+            (scanned.result, scanned.totals)
+        }
+        None => {
+            let db = input.sound_db(progress)?;
+            input.look_for_missing_records(progress)?;
+            (compute_usage(&db), PageMap::read(&db, progress)?.totals())
+        }
+    };
 
     // For a compressed snapshot, the scan saw only an outline, whose pages are not the original
     // ones.

@@ -21,7 +21,9 @@ use crate::{
     input::member,
     jobs::{Answered, Long, Sink, at},
     keyspace::mvcc::View,
-    kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration, view::Asked},
+    kubernetes::kube::{
+        self, Fields, Object, ObjectKey, encryption::Configuration, view::ResourceRequest,
+    },
 };
 
 pub use caveats::Caveats;
@@ -29,7 +31,7 @@ pub use export::{Exported, Unreadable, export, export_namespace};
 pub use flaws::{Flawed, Flaws};
 pub(in crate::jobs) use get::known_resources;
 pub use get::{GetOptions, Got, get};
-pub(in crate::jobs) use get::{Places, resources, view_error};
+pub(in crate::jobs) use get::{KeysByResource, resources, view_error};
 pub(in crate::jobs) use namespace::add_reclaim_policies;
 pub use namespace::{Claim, Restoring};
 pub(in crate::jobs) use omission::{Explicitness, Omission};
@@ -147,7 +149,8 @@ pub(in crate::jobs) fn objects_of(
         let resources = known_resources(store, configuration)?;
         // An unknown resource is no error, because callers ask for custom resources that a cluster
         // may not have.
-        let requests = Asked::parse(&[resource.to_owned()], &resources).unwrap_or_default();
+        let requests =
+            ResourceRequest::parse(&[resource.to_owned()], &resources).unwrap_or_default();
         Ok(move |key: &ObjectKey<'_>| {
             options.is_within(key)
                 && (key.resource == resource || requests.iter().any(|request| names(request, key)))

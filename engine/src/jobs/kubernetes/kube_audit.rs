@@ -206,7 +206,7 @@ pub fn audit<T: Send, S: Sink<T>>(
         };
 
         let since = Since::with_past(options.since, input, space, &builder.clock, &past);
-        let listed = since.listed(
+        let listed = since.change_filter(
             options.since,
             last_revision,
             TimeCutoff::for_damaged_input(input, &reading, &builder.clock),
@@ -253,7 +253,7 @@ pub fn audit<T: Send, S: Sink<T>>(
         Ok(((Audit { events, expired, removed, timeless, unreadable }, since), tamper_findings))
     })
     .map(Answered::move_findings_to_state)
-    .map(Since::noted)
+    .map(Since::add_to_state)
 }
 
 /// Converts changes to audit events.
@@ -278,8 +278,7 @@ impl EventBuilder<'_> {
         let written = change.written(&self.clock);
         let latest = written.not_after.map(|bound| bound.time);
         let Some(earliest) = written.not_before else { return latest };
-        let time =
-            earliest.time.plus(Duration::from_micros(wal_details.position_among_same_time_entries));
+        let time = earliest.time.plus(Duration::from_micros(wal_details.same_time_position));
         Some(latest.map_or(time, |latest| time.min(latest)))
     }
 

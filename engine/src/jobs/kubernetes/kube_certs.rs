@@ -75,7 +75,7 @@ static SEARCHED_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
 
 /// Collects certificates from objects.
 #[derive(Default)]
-pub(crate) struct Gathered {
+pub(crate) struct CertCollector {
     pub(crate) certificates: Certificates,
     pub(crate) closed: ClosedObjects,
 }
@@ -83,7 +83,7 @@ pub(crate) struct Gathered {
 /// An object; or its resource, and the reason why it could not be read.
 pub(crate) type DecodedObject = Result<Object, (String, kube::Error)>;
 
-impl Sink<DecodedObject> for Gathered {
+impl Sink<DecodedObject> for CertCollector {
     fn push(&mut self, decoded: DecodedObject) -> io::Result<()> {
         match decoded {
             Ok(object) => self.certificates.add(&object),
@@ -111,9 +111,9 @@ pub fn certs(
         progress,
         |key| options.is_within(key),
         open,
-        |_| Gathered::default(),
+        |_| CertCollector::default(),
     )?;
-    into_answer(gathered, |Gathered { certificates: found, closed }| {
+    into_answer(gathered, |CertCollector { certificates: found, closed }| {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         Certs {
             signers: found.signers(),

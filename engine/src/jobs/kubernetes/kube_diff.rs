@@ -17,12 +17,12 @@ use crate::{
     error::Error,
     jobs::{
         Long, Sink, StateRead,
-        inspect::diff::{self, One, Side, ask_both},
+        inspect::diff::{self, DiffInput, Side, ask_both},
         reading::{coverage::Coverage, sink::sink_error},
     },
     keyspace::mvcc,
     kubernetes::kube::{
-        self, Fields, Held, Object, ObjectKey, Prefixes,
+        self, Fields, KeyContent, Object, ObjectKey, Prefixes,
         changes::{Author, Changes, FieldChange, Shown, compare, writers_since},
         encryption::Configuration,
     },
@@ -157,7 +157,7 @@ pub fn diff<T: Send, S: Sink<T>>(
     let inputs = options.inputs.at_moments(before, after, progress)?;
     let options = &Options { inputs, ..options.clone() };
     let encryption = options.encryption_config.as_deref().map(configuration).transpose()?;
-    let question = |sides: [One<'_, '_>; 2]| {
+    let question = |sides: [DiffInput<'_, '_>; 2]| {
         let ([before, after], compared) = diff::keys(sides, &options.inputs, progress)?;
         let head = Head { before, after };
         let (mut sink, mut counts) = (begin(&head), Counts::default());
@@ -240,7 +240,7 @@ impl Counts {
 
 /// Compares the objects at the keys that differ between the two sides.
 struct Comparer<'c, 'a> {
-    sides: [One<'c, 'a>; 2],
+    sides: [DiffInput<'c, 'a>; 2],
     encryption: Option<&'c Configuration>,
     options: &'c Options,
     compared: &'c mvcc::Diff<'a>,
@@ -266,7 +266,7 @@ impl<'a> Comparer<'_, 'a> {
             Ok(records
                 .before
                 .or(records.after)
-                .map_or(Held::Other, |record| Held::of(key, record.kv.value)))
+                .map_or(KeyContent::Other, |record| KeyContent::of(key, record.kv.value)))
         };
         Layout::survey(keys, self.options.prefix.as_deref(), &|keys| {
             parallel::try_map(keys, content_of)
@@ -275,7 +275,7 @@ impl<'a> Comparer<'_, 'a> {
 
     /// Adds the path of the input to which `error` belongs.
     fn locate_error(&self, error: mvcc::Error) -> Error {
-        diff::about(error, self.sides[0], self.sides[1])
+        diff::add_input_path(error, self.sides[0], self.sides[1])
     }
 
     /// Decodes both versions of the object at a key that differs, and describes the difference.
@@ -296,7 +296,7 @@ impl<'a> Comparer<'_, 'a> {
 
         let records =
             self.compared.difference(etcd_key, change).map_err(|error| self.locate_error(error))?;
-        let is_uncommitted = |side: One<'_, '_>, record: Option<mvcc::Record<'_>>| {
+        let is_uncommitted = |side: DiffInput<'_, '_>, record: Option<mvcc::Record<'_>>| {
             record.is_some_and(|record| side.committed.lacks(record.kv.mod_revision))
         };
         let mut difference = Difference {

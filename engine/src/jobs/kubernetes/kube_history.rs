@@ -38,7 +38,7 @@ use crate::{
             Author, Changes, Earlier, FieldChange, Owned, Shown, compare, is_copied, owned, writer,
         },
         encryption::Configuration,
-        view::{Asked, Resource, Resources},
+        view::{Resource, ResourceRequest, Resources},
     },
 };
 
@@ -235,7 +235,7 @@ pub fn history<T: Send, S: Sink<T>>(
     let wanted = WantedObjects {
         arguments: options.arguments.clone(),
         namespace: options.namespace.clone(),
-        by_default: |key| !is_busy(key),
+        by_default: |key| !changes_constantly(key),
     };
     let reading = wanted.reading_options(&options.objects, options.since);
 
@@ -270,7 +270,7 @@ pub fn history<T: Send, S: Sink<T>>(
         };
 
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
-        let listed = since.listed(
+        let listed = since.change_filter(
             options.since,
             last_revision,
             TimeCutoff::for_damaged_input(input, &reading, &reader.clock),
@@ -313,7 +313,7 @@ pub fn history<T: Send, S: Sink<T>>(
         Ok(((History { versions, found, left_out, missing, unreadable }, since), tamper_findings))
     })
     .map(Answered::move_findings_to_state)
-    .map(Since::noted)
+    .map(Since::add_to_state)
 }
 
 /// Converts changes to [`Version`]s.
@@ -441,7 +441,7 @@ fn unowned_spec_fields(mut fields: Vec<FieldChange>, owned: &[Owned]) -> Vec<Fie
 
 /// Returns whether to leave an object out unless it is requested, because such objects change all
 /// the time: Events, Leases, and those that API servers use internally.
-pub(in crate::jobs) fn is_busy(key: &ObjectKey<'_>) -> bool {
+pub(in crate::jobs) fn changes_constantly(key: &ObjectKey<'_>) -> bool {
     let is_lease = (key.group, key.resource) == ("coordination.k8s.io", "leases");
     key.is_event() || is_lease || key.is_internal()
 }
@@ -449,7 +449,7 @@ pub(in crate::jobs) fn is_busy(key: &ObjectKey<'_>) -> bool {
 /// The requested objects.
 struct RequestedObjects<'o> {
     /// The requests, and whether an object was found for each. Empty for all objects.
-    requests: Vec<(Asked, AtomicBool)>,
+    requests: Vec<(ResourceRequest, AtomicBool)>,
     options: &'o Options,
 }
 
@@ -463,8 +463,8 @@ impl<'o> RequestedObjects<'o> {
             return Ok(Self { requests: Vec::new(), options });
         }
         let mut resources = known_resources(store, encryption)?;
-        add_deleted(&options.arguments, &mut resources);
-        let requests = Asked::parse(&options.arguments, &resources)
+        add_deleted_resource(&options.arguments, &mut resources);
+        let requests = ResourceRequest::parse(&options.arguments, &resources)
             .map_err(|error| Error::from(Cause::Option(error.to_string().into())))?;
         let requests =
             requests.into_iter().map(|request| (request, AtomicBool::new(false))).collect();
@@ -485,7 +485,7 @@ impl<'o> RequestedObjects<'o> {
             })
         };
         if self.requests.is_empty() {
-            return (is_in_namespace(false) && !is_busy(key)).then_some(0);
+            return (is_in_namespace(false) && !changes_constantly(key)).then_some(0);
         }
         self.requests
             .iter()
@@ -505,7 +505,7 @@ impl<'o> RequestedObjects<'o> {
     /// Returns the requested names for which no object was found, as `RESOURCE/NAME`.
     fn missing(&self) -> Vec<String> {
         let missing = self.requests.iter().filter(|(_, seen)| !seen.load(Ordering::Relaxed));
-        let name = |(request, _): &(Asked, _)| {
+        let name = |(request, _): &(ResourceRequest, _)| {
             Some(format!("{}/{}", request.resource.full_name(), request.name.as_ref()?))
         };
         missing.filter_map(name).collect()
@@ -514,7 +514,7 @@ impl<'o> RequestedObjects<'o> {
 
 /// Adds the resource that an argument names in full, such as `widgets.example.com`, if it is
 /// unknown. Its definition may have been deleted.
-pub(in crate::jobs) fn add_deleted(arguments: &[String], resources: &mut Resources) {
+pub(in crate::jobs) fn add_deleted_resource(arguments: &[String], resources: &mut Resources) {
     // An argument after a type is a name, which can also contain dots.
     let types = arguments.iter().enumerate();
     for (_, argument) in

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     kube::{Head, Options},
-    kube_store::{Store, ask_store, none},
+    kube_store::{Store, ask_store, no_objects_error},
 };
 use crate::{
     base::parallel,
@@ -160,7 +160,8 @@ pub(crate) fn into_answer<S, A>(
     let Answered { answer: Long { head, sink }, committed, state } = answered;
     if head.prefixes.is_empty() {
         let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
-        return Err(if lacks_db { no_db_records_error() } else { none(None, &[]) }.at(&state.path));
+        return Err(if lacks_db { no_db_records_error() } else { no_objects_error(None, &[]) }
+            .at(&state.path));
     }
     Ok(Answered { answer: convert(sink), committed, state })
 }

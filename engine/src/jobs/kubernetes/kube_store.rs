@@ -11,11 +11,11 @@ use crate::{
     input::member,
     jobs::{
         Answered, Input, ask,
-        reading::{coverage::Coverage, past::nearest_revision_readable_from_db},
+        reading::{coverage::Coverage, past::nearest_db_revision},
         require_non_negative_revision,
     },
     keyspace::mvcc::{KeySpace, View},
-    kubernetes::kube::{Held, ObjectKey, PREFIX, Prefixes, default_prefix},
+    kubernetes::kube::{KeyContent, ObjectKey, PREFIX, Prefixes, default_prefix},
 };
 
 /// Number of keys that one parallel task divides into [`folders`].
@@ -28,7 +28,8 @@ const MAX_LISTED_PREFIXES: usize = 10;
 const PREFETCH_DISTANCE: usize = 16;
 
 /// Reads the values of some keys, and returns for each whether it is a Kubernetes object.
-pub(crate) type ClassifyValues<'k, 'f> = dyn Fn(&[&'k [u8]]) -> Result<Vec<Held<'k>>, Error> + 'f;
+pub(crate) type ClassifyValues<'k, 'f> =
+    dyn Fn(&[&'k [u8]]) -> Result<Vec<KeyContent<'k>>, Error> + 'f;
 
 /// Consecutive keys of objects below one prefix.
 #[derive(Clone, Copy)]
@@ -72,7 +73,8 @@ impl<'k> Layout<'k> {
                 Ok((*key, view.get(key)?.map(|record| record.kv.value).unwrap_or_default()))
             };
             let records = parallel::try_map::<_, _, Error>(keys, record)?;
-            let content_of = |(key, _): &(&'k [u8], &[u8]), value: &[u8]| Held::of(key, value);
+            let content_of =
+                |(key, _): &(&'k [u8], &[u8]), value: &[u8]| KeyContent::of(key, value);
             Ok(input.values().map(&records, |(_, value)| value, progress, content_of)?)
         })
     }
@@ -150,7 +152,7 @@ impl<'k> Layout<'k> {
     pub(crate) fn require_objects(&self, path: &Path) -> Result<(), Error> {
         if self.runs.is_empty() {
             let others: Vec<_> = self.coverage.other_prefixes.keys().map(String::as_str).collect();
-            return Err(none(self.chosen_prefix.as_deref(), &others).at(path));
+            return Err(no_objects_error(self.chosen_prefix.as_deref(), &others).at(path));
         }
         Ok(())
     }
@@ -158,7 +160,7 @@ impl<'k> Layout<'k> {
 
 /// Returns the error for a store without objects below `chosen_prefix`, or without any objects.
 /// `others` are the prefixes that do have objects.
-pub(crate) fn none(chosen_prefix: Option<&str>, others: &[&str]) -> Error {
+pub(crate) fn no_objects_error(chosen_prefix: Option<&str>, others: &[&str]) -> Error {
     let others: Vec<_> =
         others.iter().take(MAX_LISTED_PREFIXES).map(|prefix| format!("{prefix:?}")).collect();
     let message = match chosen_prefix {
@@ -233,10 +235,10 @@ fn discover_prefixes<'k>(
         // because each can cost a pass over a compressed snapshot.
         batch_size = MAX_VALUES_PER_BATCH.min(batch_size * 4);
         for (content, key) in classify(&keys)?.into_iter().zip(keys) {
-            if let Held::Below(prefix) = content {
+            if let KeyContent::Below(prefix) = content {
                 prefixes.add(prefix);
             }
-            objects.extend((content != Held::Other).then_some(key));
+            objects.extend((content != KeyContent::Other).then_some(key));
         }
     }
 }
@@ -303,12 +305,8 @@ pub(super) fn ask_past_store<T>(
     let answered = ask(path, &reading, progress, |input: &Input| {
         let mut options = options.clone();
         if options.revision != 0 && input.wal().is_some() {
-            options.revision = nearest_revision_readable_from_db(
-                input,
-                &input.key_space(progress)?,
-                options.revision,
-                past,
-            )?;
+            options.revision =
+                nearest_db_revision(input, &input.key_space(progress)?, options.revision, past)?;
         }
         with_store(input, &options, progress, &question)
     })?;

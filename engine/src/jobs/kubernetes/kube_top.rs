@@ -8,7 +8,7 @@ use super::{
     kube::Options as Objects,
     kube_changes::walk,
     kube_read::{Stored, configuration},
-    kube_store::{Store, none, with_store},
+    kube_store::{Store, no_objects_error, with_store},
     kube_writers::{counter, writer},
 };
 use crate::{
@@ -196,7 +196,7 @@ pub fn top(
                 found.collect_set().into_iter().partition(|prefix| prefixes.reads(prefix));
             if read_prefixes.is_empty() {
                 let others: Vec<_> = others.iter().map(String::as_str).collect();
-                return Err(none(options.objects.prefix.as_deref(), &others).at(path));
+                return Err(no_objects_error(options.objects.prefix.as_deref(), &others).at(path));
             }
             let summarizer = UsageSummarizer {
                 usage,

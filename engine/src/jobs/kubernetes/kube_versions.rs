@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::{
     jobs::reading::{
         past::MergedChange,
-        versions::{KeyVersion, count_missing_versions, count_missing_versions_in_full_db_scan},
+        versions::{KeyVersion, count_missing_in_db, count_missing_versions},
     },
     keyspace::mvcc::Record,
 };
@@ -56,7 +56,7 @@ impl<'p, 'a> VersionTracker<'p, 'a> {
         let is_compacted = |revision| revision <= self.compact_revision;
         if !self.shows_wal
             && change
-                .wal_details_if_not_in_db()
+                .wal_only_details()
                 .is_some_and(|it| !is_compacted(it.exclusive_min_revision.saturating_add(1)))
         {
             return Previous::default();
@@ -68,7 +68,7 @@ impl<'p, 'a> VersionTracker<'p, 'a> {
                 .insert(key, LastChange { put: last.and_then(|last| last.put), is_in_doubt: true });
         } else if !is_newest && !change.record.key.tombstone {
             let put = Some(*change)
-                .filter(|it| it.wal_details_if_not_in_db().is_none_or(|it| !it.is_value_unknown));
+                .filter(|it| it.wal_only_details().is_none_or(|it| !it.is_value_unknown));
             self.last_changes.insert(key, LastChange { put, is_in_doubt: false });
         }
 
@@ -81,16 +81,14 @@ impl<'p, 'a> VersionTracker<'p, 'a> {
         let version = put.map(|put| KeyVersion::from_put(&put.record));
         let is_in_doubt = last.is_some_and(|last| last.is_in_doubt);
 
-        let missing = if !change.certainly_took_effect()
-            || is_in_doubt
-            || last.is_some() && !is_shown
-        {
-            0
-        } else if change.is_in_db {
-            count_missing_versions_in_full_db_scan(version, &change.record, self.compact_revision)
-        } else {
-            count_missing_versions(version, &change.record, i64::MAX)
-        };
+        let missing =
+            if !change.certainly_took_effect() || is_in_doubt || last.is_some() && !is_shown {
+                0
+            } else if change.is_in_db {
+                count_missing_in_db(version, &change.record, self.compact_revision)
+            } else {
+                count_missing_versions(version, &change.record, i64::MAX)
+            };
         let record = put.filter(|put| missing == 0 && is_adjacent(put, change, is_in_doubt));
         Previous { record: record.map(|put| put.record), is_shown, missing }
     }
@@ -113,7 +111,7 @@ fn is_adjacent(
         return earlier.create_revision == later.create_revision
             && earlier.version.checked_add(1) == Some(later.version);
     }
-    let compared = change.wal_details.and_then(|details| details.mod_revision_required_by_txn);
+    let compared = change.wal_details.and_then(|details| details.required_mod_revision);
     if let Some(compared) = compared.filter(|_| earlier.mod_revision > 0) {
         return compared == earlier.mod_revision;
     }

@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     input::member::{self, KeyFilter, Opened, WantedChanges},
     jobs::Input,
-    kubernetes::kube::{ObjectKey, view::Asked},
+    kubernetes::kube::{ObjectKey, view::ResourceRequest},
 };
 
 /// The objects that a job may show.
@@ -52,7 +52,7 @@ impl WantedObjects {
         let (resources, prefixes) =
             (known_resources(store, encryption.as_ref())?, store.layout.prefixes.clone());
         // An unknown type is no error, because its definition may have been deleted.
-        let requests = Asked::parse(&self.arguments, &resources).ok();
+        let requests = ResourceRequest::parse(&self.arguments, &resources).ok();
 
         Ok(Box::new(move |key| {
             let Some(key) = prefixes.parse(key) else { return false };
@@ -71,7 +71,7 @@ impl WantedObjects {
 }
 
 /// Returns whether `request` selects this object by its resource and name, in any namespace.
-pub(in crate::jobs) fn names(request: &Asked, key: &ObjectKey<'_>) -> bool {
+pub(in crate::jobs) fn names(request: &ResourceRequest, key: &ObjectKey<'_>) -> bool {
     (&*request.resource.group, &*request.resource.plural) == (key.group, key.resource)
         && request.name.as_deref().is_none_or(|name| name == key.name)
 }

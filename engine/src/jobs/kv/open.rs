@@ -108,7 +108,7 @@ fn with_first_finding(error: Error) -> Error {
 /// entry.
 fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
     let is_damage_harmless = input.wal_damage().is_some_and(|lacking| lacking.0.bridged);
-    if !is_damage_harmless || input.highest_revision_lost_from_backup.is_some() {
+    if !is_damage_harmless || input.max_lost_revision.is_some() {
         input.require_all_entries()?;
     }
 

@@ -18,8 +18,8 @@ use crate::{
     input::container::{Container, Facts},
     input::datadir::Kind,
     input::member::{
-        Committed, Options, get_cached_or_open_with, may_have_deltas_or_wal_chunks, open_cached,
-        query_with_retry_if_files_change, retry_while_files_change,
+        Committed, Options, may_have_continuation, open_cached, open_cached_with, query_with_retry,
+        retry_while_files_change,
     },
     jobs::Input,
     keyspace::{mvcc, snapshot::Depth},
@@ -122,7 +122,7 @@ fn run_query(
         let checked_query = |input: &Input| {
             input.check_checksum_during(options, progress, || query_with_coverage(input))
         };
-        let (input, answer) = query_with_retry_if_files_change(open_input, checked_query)
+        let (input, answer) = query_with_retry(open_input, checked_query)
             .map_err(|error| explain_open_error(path, error))?;
         finish_answer(&input, options, answer)
     })?;
@@ -140,7 +140,7 @@ fn run_salvaged_query(
 ) -> Result<Answered<()>, Error> {
     let open = |options: &Options| salvage::open_or_salvage(path, options, progress);
     let mut attempt = || -> Result<_, Error> {
-        let input = Input(get_cached_or_open_with(path, options, &open)?);
+        let input = Input(open_cached_with(path, options, &open)?);
         let answer = query(&input);
         input.check()?;
         Ok((input, answer))
@@ -212,8 +212,7 @@ pub fn ask_about_few<T>(
         input.check_checksum_during(options, progress, || query(input))
     };
     let (input, answer) = require_enough_memory(|| {
-        query_with_retry_if_files_change(open_input, checked_query)
-            .map_err(|error| explain_open_error(path, error))
+        query_with_retry(open_input, checked_query).map_err(|error| explain_open_error(path, error))
     })?;
 
     let may_be_damaged = match &answer {
@@ -282,7 +281,7 @@ fn needs_full_open(path: &Path, options: &Options) -> bool {
 
     match &options.job.preselected_delta_chain {
         Some(delta_chain) => !delta_chain.deltas.is_empty(),
-        None => may_have_deltas_or_wal_chunks(path),
+        None => may_have_continuation(path),
     }
 }
 

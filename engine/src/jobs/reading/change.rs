@@ -286,7 +286,7 @@ impl ChangeDescriber<'_> {
         change.raft_index =
             merged.wal_details.map(|wal_details| wal_details.index).or(change.raft_index);
 
-        match merged.wal_details_if_not_in_db() {
+        match merged.wal_only_details() {
             Some(wal_details) => add_wal_details(&mut change, wal_details, merged.record.kv.key),
             None => self.add_db_details(&mut change, merged),
         }

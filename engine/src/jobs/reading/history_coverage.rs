@@ -172,7 +172,7 @@ fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
 fn is_only_wal_truncated(opened: &Opened) -> bool {
     let has_all_pages = opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
     let is_wal_unapplied = opened.wal_replay().is_none();
-    let ends_before_committed_index = || opened.committed_index_beyond_end_of_wal().is_some();
+    let ends_before_committed_index = || opened.commit_beyond_wal().is_some();
     has_all_pages && is_wal_unapplied && ends_before_committed_index()
 }
 
@@ -196,7 +196,7 @@ fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
 
     let first_entry = match last_known_index {
         Some(index) => Some(index.saturating_add(1)),
-        None => opened.raft_index_in_first_segment_name(),
+        None => opened.first_segment_index(),
     };
     Some(HistoryGap { first_entry, ..HistoryGap::with_unknown_bounds(GapCause::LostEntries) })
 }

@@ -84,13 +84,13 @@ impl Input {
     /// # Errors
     /// As [`member::open`], and those of `work`. If the files changed, the error says so, because
     /// any other error may only be a consequence of that.
-    pub(crate) fn open_and_run_without_retry<T>(
+    pub(crate) fn open_and_run_once<T>(
         path: &Path,
         options: &Options,
         progress: &dyn Progress,
         work: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let open_options = options.for_job_that_writes_files();
+        let open_options = options.for_writing_job();
         let input = require_enough_memory(|| {
             let opened = member::open_cached(path, &open_options, progress);
             opened.map(Self).map_err(|error| explain_open_error(path, error))
@@ -113,7 +113,7 @@ impl Input {
     /// If the WAL could not be applied, if the file is not a database that can be opened, or if the
     /// data dir is empty and has a snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
-        self.refuse_empty_data_dir_mistaken_for_backup()?;
+        self.refuse_empty_data_dir()?;
         if self.is_salvaged() {
             // The salvage has already dealt with everything that is refused below.
             return Ok(self.database()?);
@@ -208,10 +208,7 @@ impl Input {
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
         let are_pages_verified = self.read_cache.has_readable_pages();
-        if !are_pages_verified
-            && let Some(scan) =
-                self.try_verify_pages_and_scan_in_one_pass(passes, progress, &job)?
-        {
+        if !are_pages_verified && let Some(scan) = self.try_checked_scan(passes, progress, &job)? {
             self.note_regular_pages(&scan, passes, progress)?;
             return Ok(scan.result);
         }
@@ -241,7 +238,7 @@ impl Input {
     ///
     /// # Errors
     /// As [`Input::db`].
-    pub(crate) fn try_verify_pages_and_scan_in_one_pass<T>(
+    pub(crate) fn try_checked_scan<T>(
         &self,
         passes: Passes,
         progress: &dyn Progress,
@@ -375,7 +372,7 @@ impl Input {
     /// only up to the damage.
     fn require_complete_backup_series(&self) -> Result<(), Error> {
         let Some(last_intact_revision) = self.known_current_revision() else { return Ok(()) };
-        let has_lost_deltas = self.highest_revision_lost_from_backup.is_some();
+        let has_lost_deltas = self.max_lost_revision.is_some();
         if !has_lost_deltas {
             return Ok(());
         }

@@ -47,7 +47,7 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
 }
 
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
-pub(crate) fn are_backup_files_the_only_data_in_data_dir(member: &Opened) -> bool {
+pub(crate) fn holds_only_backups(member: &Opened) -> bool {
     let backups = member.backups_if_empty();
     // A directory may hold anything. It also stands for a data dir that cannot be listed.
     let are_all_files = !backups.iter().any(|path| path.is_dir());
@@ -61,9 +61,7 @@ pub(crate) fn are_backup_files_the_only_data_in_data_dir(member: &Opened) -> boo
         let was_moved_aside = file.kind == EntryKind::DirMovedAsideByEtcdsnap;
         file.may_hold_data() && !was_moved_aside && !is_backup
     };
-    member
-        .list_extra_files_in_data_dir(&Silent)
-        .is_ok_and(|files| !files.iter().any(may_hold_other_data))
+    member.extra_files(&Silent).is_ok_and(|files| !files.iter().any(may_hold_other_data))
 }
 
 impl Opened {
@@ -100,7 +98,7 @@ impl Opened {
 
 impl Input {
     /// Refuses an empty store that has a backup beside it.
-    pub(crate) fn refuse_empty_data_dir_mistaken_for_backup(&self) -> Result<(), Error> {
+    pub(crate) fn refuse_empty_data_dir(&self) -> Result<(), Error> {
         let backups: Vec<String> =
             self.backups_if_empty().iter().map(|path| path.display().to_string()).collect();
         if backups.is_empty() {

@@ -83,7 +83,7 @@ impl<'a> VersionGapDetector<'a> {
             Some(scan_start_revision) => {
                 count_missing_versions(previous, record, scan_start_revision)
             }
-            None => count_missing_versions_in_full_db_scan(previous, record, self.compact_revision),
+            None => count_missing_in_db(previous, record, self.compact_revision),
         }
     }
 
@@ -153,7 +153,7 @@ fn count_missing_between(previous: KeyVersion, record: &Record<'_>) -> u64 {
 
 /// Like [`count_missing_versions`], if all records of the db were read. A compaction keeps the last
 /// version of each key that exists.
-pub(crate) fn count_missing_versions_in_full_db_scan(
+pub(crate) fn count_missing_in_db(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
     compact_revision: i64,
@@ -186,32 +186,18 @@ mod tests {
         let recreated_key = put(9, 9, 1);
 
         assert_eq!(
-            count_missing_versions_in_full_db_scan(
-                first_version,
-                &version_at_revision_9(2),
-                NEVER_COMPACTED
-            ),
+            count_missing_in_db(first_version, &version_at_revision_9(2), NEVER_COMPACTED),
             0
         );
         assert_eq!(
-            count_missing_versions_in_full_db_scan(
-                first_version,
-                &version_at_revision_9(4),
-                NEVER_COMPACTED
-            ),
+            count_missing_in_db(first_version, &version_at_revision_9(4), NEVER_COMPACTED),
             2
         );
-        assert_eq!(
-            count_missing_versions_in_full_db_scan(first_version, &recreated_key, NEVER_COMPACTED),
-            1
-        );
+        assert_eq!(count_missing_in_db(first_version, &recreated_key, NEVER_COMPACTED), 1);
 
         let only_record = version_at_revision_9(3);
         for (compact_revision, expected) in [(NEVER_COMPACTED, 2), (8, 1), (9, 0)] {
-            assert_eq!(
-                count_missing_versions_in_full_db_scan(None, &only_record, compact_revision),
-                expected
-            );
+            assert_eq!(count_missing_in_db(None, &only_record, compact_revision), expected);
         }
     }
 }

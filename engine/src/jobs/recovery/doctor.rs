@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::{finding::counted, progress::Progress, shell},
     error::{Cause, Error},
-    input::member::{self, LikelihoodOfHavingWal},
+    input::member::{self, WalLikelihood},
     jobs::Words,
     jobs::refuse_moment,
     jobs::require_enough_memory,
@@ -69,8 +69,7 @@ impl Options {
         if self.wal_dirs.is_empty() && paths.iter().any(|path| wal_dir_of(path).is_some()) {
             let dirs = paths.iter().filter(|path| {
                 paths.len() == 1
-                    || LikelihoodOfHavingWal::of(path, &self.reading)
-                        == LikelihoodOfHavingWal::PossibleDataDir
+                    || WalLikelihood::of(path, &self.reading) == WalLikelihood::PossibleDataDir
             });
             let default_wal_dir = |path: &PathBuf| {
                 path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" })
@@ -198,8 +197,7 @@ pub(crate) fn readings(
     let Options { reading, wal_dirs, .. } = options;
     // With several inputs, the logs belong to the members.
     let has_log = |path: &PathBuf| {
-        paths.len() == 1
-            || LikelihoodOfHavingWal::of(path, reading) == LikelihoodOfHavingWal::PossibleDataDir
+        paths.len() == 1 || WalLikelihood::of(path, reading) == WalLikelihood::PossibleDataDir
     };
     let data_dir_count = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != data_dir_count {

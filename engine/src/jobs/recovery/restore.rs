@@ -197,7 +197,7 @@ pub(super) fn restore_with_adjusted_plan(
     plan.contents.revision = options.plan.contents.revision;
     let reading = reading_options(&plan, options);
 
-    let result = Input::open_and_run_without_retry(path, &reading, progress, |input| {
+    let result = Input::open_and_run_once(path, &reading, progress, |input| {
         input.require_complete_and_consistent(&options.reading, progress)?;
         lone_file::refuse_unsafe_file(input, options, progress)?;
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
@@ -247,7 +247,7 @@ fn reading_options(plan: &Plan, options: &Options) -> member::Options {
     // left out stay off that disk.
     let omits_data = plan.filters_keys_or_revisions();
     let may_unpack_on_output_disk = !omits_data && !plan.contents.compact && !options.dry_run;
-    let temp_dir_override = match plan.output_db_path_of_first_member() {
+    let temp_dir_override = match plan.first_db_path() {
         Some(output_db_path) if may_unpack_on_output_disk => {
             Some(nearest_existing_ancestor(&output_db_path).to_path_buf())
         }

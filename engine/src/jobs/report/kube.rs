@@ -10,7 +10,7 @@ use crate::{
     input::clock::{Bounds, Clock},
     jobs::{
         Input, Sink as _,
-        kubernetes::kube_certs::{Gathered, open},
+        kubernetes::kube_certs::{CertCollector, open},
         kubernetes::kube_changes::{Change, walk},
         kubernetes::kube_read::{BATCH, Closed, stored},
         kubernetes::kube_store::{Layout, Run},
@@ -98,7 +98,7 @@ impl KubeFacts {
 
         let Layout { prefixes, runs, .. } = Layout::of(input, &view, None, progress)?;
         let mut objects: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
-        let mut gathered = Gathered::default();
+        let mut gathered = CertCollector::default();
         for Run { prefix, keys: run_keys } in runs {
             for batch in run_keys.chunks(BATCH) {
                 progress.go_on()?;

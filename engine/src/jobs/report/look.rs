@@ -81,7 +81,7 @@ fn collect_report<T>(
         });
         let inputs = round.iter().flat_map(|(_, attempts)| attempts);
         examiner
-            .held_still(is_last, inputs.map(|attempt| attempt.input.as_deref()))
+            .check_inputs_unchanged(is_last, inputs.map(|attempt| attempt.input.as_deref()))
             .then_some(round)
     })?;
     examiner.report_refused();

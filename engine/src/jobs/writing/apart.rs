@@ -8,7 +8,7 @@ use crate::error::{Cause, Error};
 ///
 /// # Errors
 /// If `target` is one of `sources` or lies inside one.
-pub fn apart(sources: &[&Path], target: &Path) -> Result<(), Error> {
+pub fn require_outside_input(sources: &[&Path], target: &Path) -> Result<(), Error> {
     sources.iter().try_for_each(|source| require_outside(source, target))
 }
 

@@ -1,10 +1,10 @@
 //! Code that all writing jobs share.
 //!
-//! Start at [`target`](fn@target), which finds the output location and refuses unsafe ones; [`restore_plan`] does the
-//! same for data dirs. The module `replacing` decides whether an existing file may be replaced.
-//! [`verified`] verifies the input, and [`write_while_verifying`] does so while it writes the
-//! output. [`Planned`] lists the files to create and the space that they need. [`unnamed`] creates temporary files for
-//! data that does not fit into memory.
+//! Start at [`target`](fn@target), which finds the output location and refuses unsafe ones;
+//! [`restore_plan`] does the same for data dirs. The module `replacing` decides whether an existing
+//! file may be replaced. [`verified`] verifies the input, and [`write_while_verifying`] does so
+//! while it writes the output. [`Planned`] lists the files to create and the space that they need.
+//! [`unnamed`] creates temporary files for data that does not fit into memory.
 
 mod apart;
 pub(super) mod manifest_facts;
@@ -21,7 +21,7 @@ mod target;
 mod uploading;
 mod while_verifying;
 
-pub use apart::apart;
+pub use apart::require_outside_input;
 pub(crate) use outlet::SharedWriter;
 pub(super) use outlet::SnapshotDestination;
 pub use output::Output;
@@ -39,5 +39,7 @@ pub use source::{findings, findings_on_disk, sources, verified};
 pub use target::{
     directory, file_target, new_directory, refuse_dry_stream, report_remains, target, write_small,
 };
-pub(super) use uploading::{file_or_object, new_object, require_staging, unless_denied};
+pub(super) use uploading::{
+    check_new_object, require_plaintext_staging, unless_denied, write_file_or_object,
+};
 pub use while_verifying::write_while_verifying;

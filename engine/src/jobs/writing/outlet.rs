@@ -8,7 +8,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use super::{Output, OutputKind, Planned, new_object, refuse_dry_stream, target};
+use super::{Output, OutputKind, Planned, check_new_object, refuse_dry_stream, target};
 use crate::{
     base::large_file::ReadBack,
     base::progress::Progress,
@@ -88,7 +88,7 @@ impl<'o> SnapshotDestination<'o> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let read_back = ReadBack::Ends;
-        if let Some(stores) = new_object(out, unpacking)? {
+        if let Some(stores) = check_new_object(out, unpacking)? {
             let output = Output { dry_run, path: out.to_path_buf(), ..Output::default() };
             return Ok(Self { place: Place::Object(stores), output, read_back });
         }

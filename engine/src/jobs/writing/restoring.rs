@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{apart, directory, report_remains};
+use super::{directory, report_remains, require_outside_input};
 use crate::{
     base::{progress::Progress, staging::remains},
     error::{Error, Hint},
@@ -24,7 +24,7 @@ pub fn restore_plan(
     progress: &dyn Progress,
 ) -> Result<Plan, Error> {
     let output_dirs = resolve_output_dirs(&options.target)?;
-    let refuse_if_inside_input = |output_dir: &PathBuf| apart(sources, output_dir);
+    let refuse_if_inside_input = |output_dir: &PathBuf| require_outside_input(sources, output_dir);
     output_dirs.iter().try_for_each(refuse_if_inside_input)?;
 
     for output_dir in &output_dirs {

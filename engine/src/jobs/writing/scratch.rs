@@ -5,7 +5,7 @@ use std::{fs::File, io, path::Path};
 use crate::{
     base::{os, staging::parent},
     input::member::Opened,
-    keyspace::mvcc::rules::SMALL,
+    keyspace::mvcc::rules::MAX_IN_MEMORY_BYTES,
 };
 
 /// Creates an unnamed file on the filesystem of `output`. Returns `None` if that may be a mounted
@@ -34,5 +34,5 @@ pub fn scratch(output: Option<&Path>) -> Option<File> {
 
 /// Like [`scratch`], for a job that only reads. A small input needs none.
 pub(crate) fn scratch_for(input: &Opened) -> Option<File> {
-    (input.bytes().len() as u64 > SMALL).then(|| scratch(None)).flatten()
+    (input.bytes().len() as u64 > MAX_IN_MEMORY_BYTES).then(|| scratch(None)).flatten()
 }

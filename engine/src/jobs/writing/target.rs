@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{OutputKind, apart, require_replaceable};
+use super::{OutputKind, require_outside_input, require_replaceable};
 use crate::{
     base::os,
     base::progress::Progress,
@@ -28,11 +28,11 @@ pub fn target(
 ) -> Result<Target, Error> {
     refuse_url(out)?;
     if out != Path::new("-") {
-        apart(sources, out)?;
+        require_outside_input(sources, out)?;
     }
     let target = Target::find(out)?;
     if let Some(file) = target.file() {
-        apart(sources, file)?;
+        require_outside_input(sources, file)?;
         require_replaceable(out, kind)?;
         report_remains(file, progress);
     }
@@ -90,7 +90,7 @@ pub fn new_directory(
     progress: &dyn Progress,
 ) -> Result<PathBuf, Error> {
     let directory = directory(given)?;
-    apart(sources, &directory)?;
+    require_outside_input(sources, &directory)?;
     report_remains(&directory, progress);
     if fs::symlink_metadata(&directory).is_ok() {
         let message =

@@ -23,7 +23,7 @@ const CHUNK_BYTES: u64 = 4 << 20;
 ///
 /// # Errors
 /// If the object exists, or its store cannot be reached.
-pub(crate) fn new_object<'u>(
+pub(crate) fn check_new_object<'u>(
     out: &Path,
     unpacking: &'u Unpacking,
 ) -> Result<Option<&'u dyn Stores>, Error> {
@@ -55,7 +55,7 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
 
 /// Fails unless the decrypted data of an input may pass through a temporary file on its way to the
 /// object `out`.
-pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
+pub(crate) fn require_plaintext_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     // The job may not have opened the input yet.
     unpacking.temp_file_policy.note_decryption();
     unpacking.temp_file_policy.require_disk().map_err(|_| {
@@ -67,7 +67,7 @@ pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), E
 /// Calls `write` with `out`. If that is a URL, `write` gets a temporary file instead, which is then
 /// uploaded. `write` reads `input`. `output_fields` returns the parts of the answer that name the
 /// output, so that the URL can replace the temporary path.
-pub(crate) fn file_or_object<T>(
+pub(crate) fn write_file_or_object<T>(
     (input, out): (&Path, &Path),
     unpacking: &Unpacking,
     progress: &dyn Progress,
@@ -75,11 +75,11 @@ pub(crate) fn file_or_object<T>(
     output_fields: impl FnOnce(&mut T) -> (&mut Output, Option<&mut Planned>),
 ) -> Result<T, Error> {
     require_plain_name(out)?;
-    let Some(stores) = new_object(out, unpacking)? else { return write(out) };
+    let Some(stores) = check_new_object(out, unpacking)? else { return write(out) };
     let is_input_encrypted =
         || unpacking.read_first_bytes(input, 64, progress).is_some_and(|head| is_encrypted(&head));
     if unpacking.has_plaintext() || is_input_encrypted() {
-        require_staging(out, unpacking)?;
+        require_plaintext_staging(out, unpacking)?;
     }
 
     let name = std::env::temp_dir().join("etcdsnap-upload");

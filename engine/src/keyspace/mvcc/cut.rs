@@ -11,7 +11,7 @@ use prost::Message as _;
 use serde::{Serialize, Serializer};
 
 use super::{
-    Error, KeyIndex, KeyName, KeySpace, NonCurrentRecordSet, Record,
+    Error, KeyIndex, KeyName, KeySpace, ObsoleteRecords, Record,
     index::{ConfirmedIndex, RecordRef},
 };
 use crate::{
@@ -112,7 +112,7 @@ pub struct Cut<'a> {
     keys: Prefixes,
     orphans: LeaseOrphans,
     /// The records that are obsolete at `compaction` or at `revision`, if that is needed.
-    obsolete: Option<NonCurrentRecordSet>,
+    obsolete: Option<ObsoleteRecords>,
     /// Whether the cut keeps exactly the records that are not obsolete, and changes none of them.
     drops_only_obsolete: bool,
     /// The positions in `obsolete` belong to one file.
@@ -173,7 +173,7 @@ impl<'a> Cut<'a> {
     /// `None` if two keys had the same fingerprint.
     pub(crate) fn from_verification(
         space: &KeySpace<'a>,
-        obsolete: NonCurrentRecordSet,
+        obsolete: ObsoleteRecords,
         live_keys: u64,
     ) -> Option<Self> {
         (!obsolete.has_collision()).then(|| Self {

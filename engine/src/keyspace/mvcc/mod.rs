@@ -40,7 +40,7 @@ pub use index::KeyIndex;
 pub(crate) use index::sum_live;
 pub use key_name::KeyName;
 pub(crate) use missing::find_missing_records;
-pub(crate) use obsolete::NonCurrentRecordSet;
+pub(crate) use obsolete::ObsoleteRecords;
 pub use record::Record;
 pub(crate) use versions::Direction;
 pub use versions::{Past, Versions};

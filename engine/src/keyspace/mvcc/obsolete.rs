@@ -13,13 +13,13 @@ const FILE_BYTES_PER_BIT: u64 = 32;
 /// threads. Its bits are in the order of the file, so a later pass over the leaves neither decodes
 /// a record nor looks up its key.
 #[derive(Debug, Default)]
-pub(crate) struct NonCurrentRecordSet {
+pub(crate) struct ObsoleteRecords {
     words: Vec<AtomicU64>,
     page_size: u64,
     has_collision: AtomicBool,
 }
 
-impl NonCurrentRecordSet {
+impl ObsoleteRecords {
     pub fn new(db: &Db<'_>) -> Self {
         let word_count = db.bytes_in_file().div_ceil(FILE_BYTES_PER_BIT * 64);
         Self {

@@ -9,7 +9,7 @@
 use std::{collections::HashSet, fs::File};
 
 use super::{
-    Error, KeyIndex, KeySpace, NonCurrentRecordSet, Record, Scan,
+    Error, KeyIndex, KeySpace, ObsoleteRecords, Record, Scan,
     index::{MAX_SLOTS_IN_MEMORY, Observer, RecordRef, Stopped, observe_spilled},
     is_readable_by_clients,
     record::place,
@@ -39,7 +39,7 @@ pub struct Judgement {
 
 /// Up to this size in bytes, a database is verified without a scratch file, because the index of
 /// all its records uses less memory than the rest of the work.
-pub(crate) const SMALL: u64 = 96 << 20;
+pub(crate) const MAX_IN_MEMORY_BYTES: u64 = 96 << 20;
 
 /// The findings are not trimmed before there are this many, however low their limit is.
 const MIN_FINDINGS_TO_TRIM: usize = 64;
@@ -75,7 +75,7 @@ pub(crate) struct ScanStorage<'s> {
     /// The scratch file that [`judge`] describes.
     pub scratch: Option<&'s File>,
     /// Receives the records that a revision bump drops, which saves the restore a second scan.
-    pub obsolete_record_collector: Option<&'s NonCurrentRecordSet>,
+    pub obsolete_record_collector: Option<&'s ObsoleteRecords>,
 }
 
 /// Like [`judge`], but it can also collect the obsolete records in `storage`.
@@ -94,7 +94,7 @@ pub(crate) fn judge_with(
     };
 
     if let (Some(scratch), Some(bucket)) = (scratch, space.bucket())
-        && bucket.db().bytes_in_file() > SMALL
+        && bucket.db().bytes_in_file() > MAX_IN_MEMORY_BYTES
     {
         match observe_spilled(
             bucket,
@@ -171,7 +171,7 @@ fn check_lease(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
 
 /// The observer that checks the records of one part or shard, and collects the findings.
 struct Rules<'o> {
-    obsolete: Option<&'o NonCurrentRecordSet>,
+    obsolete: Option<&'o ObsoleteRecords>,
     /// The compaction mark, or −1.
     compact: i64,
     max_findings: usize,

@@ -103,7 +103,7 @@ impl<'f> LeafPageFiller<'f> {
 
 impl Layout {
     /// Writes the records that the original lacks.
-    pub(crate) fn write_records_missing_from_snapshot(&self, file: &File) -> io::Result<()> {
+    pub(crate) fn write_added_records(&self, file: &File) -> io::Result<()> {
         let added = (0..self.slots.len()).filter(|index| self.slots[*index].from >= ADDED_OFFSET);
         self.copy(&Vec::from_iter(added), (ADDED_OFFSET, &self.added), file)
     }

@@ -46,6 +46,6 @@ pub(crate) use key::{PREFIX, default_prefix, with_group};
 pub(crate) use managed::{have_same_managed_fields, managed_bytes};
 pub use object::Object;
 pub use part::Fields;
-pub(crate) use prefix::{Held, Prefixes};
+pub(crate) use prefix::{KeyContent, Prefixes};
 #[cfg(feature = "search")]
 pub(crate) use types::field_names;

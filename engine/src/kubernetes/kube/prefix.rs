@@ -98,7 +98,7 @@ fn candidate_prefixes(key: &[u8]) -> impl Iterator<Item = &str> {
 
 /// Classifies the value of a key that is below no known prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Held<'k> {
+pub(crate) enum KeyContent<'k> {
     /// An object of the API server with this prefix.
     Below(&'k str),
     /// An object whose key shows no prefix.
@@ -107,7 +107,7 @@ pub(crate) enum Held<'k> {
     Other,
 }
 
-impl<'k> Held<'k> {
+impl<'k> KeyContent<'k> {
     /// Classifies a key and its value. The prefix is derived from the type and the namespace of the
     /// object, or from the key alone if the value cannot be decoded, for example because it is
     /// encrypted.
@@ -138,10 +138,10 @@ impl<'k> ObjectKey<'k> {
     /// Parses the key of one record without knowing the prefixes of the store. If the record shows
     /// no prefix, this assumes the default one.
     pub(crate) fn of_record(key: &'k [u8], value: &[u8]) -> Option<Self> {
-        match Held::of(key, value) {
-            Held::Below(prefix) => Self::parse(prefix, key),
-            Held::Other if !is_built_in(super::PREFIX, key) => None,
-            Held::Stray | Held::Other => Self::parse(super::PREFIX, key),
+        match KeyContent::of(key, value) {
+            KeyContent::Below(prefix) => Self::parse(prefix, key),
+            KeyContent::Other if !is_built_in(super::PREFIX, key) => None,
+            KeyContent::Stray | KeyContent::Other => Self::parse(super::PREFIX, key),
         }
     }
 }
@@ -179,20 +179,28 @@ mod tests {
         };
         let encrypted = || "k8s:enc:aescbc:v1:1:…".to_owned();
         for (key, value, held) in [
-            ("/b/pods/n/x", object("v1", "Pod", "n"), Held::Below("/b")),
-            ("/b/minions/x", object("v1", "Node", ""), Held::Below("/b")),
-            ("/b/services/specs/n/x", object("v1", "Service", "n"), Held::Below("/b")),
-            ("/r/a.io/a.io/mice/n/x", object("a.io/v1", "Mouse", "n"), Held::Below("/r/a.io")),
-            ("/b/a.io/cats/x", object("a.io/v1", "Cat", ""), Held::Below("/b")),
-            ("/b/cats/x", object("a.io/v1", "Cat", ""), Held::Below("/b")),
-            ("/b/secrets/pods/x", encrypted(), Held::Below("/b")),
-            ("/openshift.io/oauth/accesstokens/x", encrypted(), Held::Below("/openshift.io")),
-            ("/b/things/x", encrypted(), Held::Stray),
-            ("/copies/x", object("v1", "Pod", "n"), Held::Stray),
-            ("/app/users/x", r#"{"kind": "User", "apiVersion": "1"}"#.to_owned(), Held::Other),
-            ("/app/pods/n/x", "text".to_owned(), Held::Other),
+            ("/b/pods/n/x", object("v1", "Pod", "n"), KeyContent::Below("/b")),
+            ("/b/minions/x", object("v1", "Node", ""), KeyContent::Below("/b")),
+            ("/b/services/specs/n/x", object("v1", "Service", "n"), KeyContent::Below("/b")),
+            (
+                "/r/a.io/a.io/mice/n/x",
+                object("a.io/v1", "Mouse", "n"),
+                KeyContent::Below("/r/a.io"),
+            ),
+            ("/b/a.io/cats/x", object("a.io/v1", "Cat", ""), KeyContent::Below("/b")),
+            ("/b/cats/x", object("a.io/v1", "Cat", ""), KeyContent::Below("/b")),
+            ("/b/secrets/pods/x", encrypted(), KeyContent::Below("/b")),
+            ("/openshift.io/oauth/accesstokens/x", encrypted(), KeyContent::Below("/openshift.io")),
+            ("/b/things/x", encrypted(), KeyContent::Stray),
+            ("/copies/x", object("v1", "Pod", "n"), KeyContent::Stray),
+            (
+                "/app/users/x",
+                r#"{"kind": "User", "apiVersion": "1"}"#.to_owned(),
+                KeyContent::Other,
+            ),
+            ("/app/pods/n/x", "text".to_owned(), KeyContent::Other),
         ] {
-            assert_eq!(Held::of(key.as_bytes(), value.as_bytes()), held, "{key}");
+            assert_eq!(KeyContent::of(key.as_bytes(), value.as_bytes()), held, "{key}");
         }
     }
 

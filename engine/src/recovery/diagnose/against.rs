@@ -168,7 +168,7 @@ fn check_logged_writes(
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
     if let Some(new_cluster_start) = force_new_cluster_position(opened, replay) {
-        let last_reused_index = last_index_discarded_by_force_new_cluster(opened, replay);
+        let last_reused_index = last_force_discarded_index(opened, replay);
         let may_etcd_have_skipped = |index: u64| Some(index) <= last_reused_index;
 
         let entries = &mut wal.to_mut().entries;
@@ -232,15 +232,12 @@ fn compare_with_complete_wal(
 /// Returns the position among the WAL's entries at which `--force-new-cluster` last overwrote
 /// earlier ones.
 pub(super) fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
-    opened
-        .raft_files()?
-        .as_log()
-        .position_of_last_overwrite_by_force_new_cluster(replay.is_member_only_voter())
+    opened.raft_files()?.as_log().last_forced_overwrite(replay.is_member_only_voter())
 }
 
-fn last_index_discarded_by_force_new_cluster(opened: &Opened, replay: &Report) -> Option<u64> {
+fn last_force_discarded_index(opened: &Opened, replay: &Report) -> Option<u64> {
     let wal = opened.raft_files()?.as_log();
-    wal.last_index_discarded_by_force_new_cluster(replay.is_member_only_voter())
+    wal.last_force_discarded_index(replay.is_member_only_voter())
 }
 
 /// Whether the leases in the db must match the applied entries. etcd 3.4 stores a lease without the

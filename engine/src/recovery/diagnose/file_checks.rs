@@ -153,7 +153,7 @@ fn check_db_file(
 ) -> Result<Verification, AgainstError> {
     let file = match opened.db_on_disk() {
         DbOnDisk::Unchanged => return Ok(checks),
-        DbOnDisk::BypassedByRebuildOrSalvage(unused_db_bytes) => {
+        DbOnDisk::Bypassed(unused_db_bytes) => {
             return check_replaced_db(opened, unused_db_bytes, checks, progress);
         }
         DbOnDisk::BaseOfReplay(file_before_replay) => file_before_replay,

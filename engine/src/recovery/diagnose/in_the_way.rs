@@ -17,10 +17,7 @@ const BACKUP_NAME_PARTS: [&str; 6] = ["bak", "back", "bkp", "old", "orig", "save
 /// `should_etcd_rebuild_db` means that the WAL gives better data than the db. If there is no db, a
 /// server creates a new one and applies its WAL from the raft snapshot on. Up to 3.6 that snapshot
 /// is a file, which can be moved away. 3.7 reads it from the WAL, so nothing can be done.
-pub fn files_to_move_if_start_is_possible(
-    opened: &Opened,
-    should_etcd_rebuild_db: bool,
-) -> Option<Vec<PathBuf>> {
+pub fn files_blocking_start(opened: &Opened, should_etcd_rebuild_db: bool) -> Option<Vec<PathBuf>> {
     let files = opened.member_files()?;
     let replay = opened.wal_replay()?;
 
@@ -74,7 +71,7 @@ pub fn files_to_move_if_start_is_possible(
 
 /// Whether the member dir or its log has a name such as `member.bak` or `member/wal.old`. A server
 /// on its node would start on other files, or empty.
-pub(super) fn has_renamed_member_or_wal_dir(opened: &Opened) -> bool {
+pub(super) fn has_renamed_dir(opened: &Opened) -> bool {
     let Some(files) = opened.member_files() else { return false };
 
     let wal_dir_name =

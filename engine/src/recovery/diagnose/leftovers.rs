@@ -7,7 +7,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::progress::{Interrupted, Progress},
     base::source::Access,
-    input::datadir::non_etcd_process_locking_db,
+    input::datadir::foreign_lock_holder,
     input::inventory::{Entry, EntryKind},
     input::member::{self, Opened, ReceivedDb, Stray, StrayKind},
     input::replay::Base,
@@ -24,7 +24,7 @@ pub(super) fn check_locks_and_unused_data(
     }
 
     let Some(files) = evidence.opened.member_files() else { return };
-    if let Some(process) = non_etcd_process_locking_db(files) {
+    if let Some(process) = foreign_lock_holder(files) {
         let message = format!(
             "the db is locked by {process}, and no etcd process has the WAL open. etcd blocks and \
              does not answer requests until the lock is released"
@@ -156,7 +156,7 @@ pub(super) fn describe_leftover_files(
     );
 
     let mut findings = Vec::new();
-    for entry in opened.list_extra_files_in_data_dir(progress)? {
+    for entry in opened.extra_files(progress)? {
         if !paths_reported_elsewhere.contains(&&entry.path) {
             findings.extend(unused_file_finding(opened, &entry));
         }

@@ -26,7 +26,7 @@ use crate::{
 /// # Errors
 /// If a page of a db that the verification found sound is damaged.
 pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
-    let mut diagnosis = diagnose_without_listing_leftover_files(evidence)?;
+    let mut diagnosis = diagnose_without_leftovers(evidence)?;
 
     // Nothing interrupts silent work.
     let leftover_findings =
@@ -40,7 +40,7 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
 
 /// Like [`diagnose`], but does not list the leftover files. The comparison of several inputs
 /// describes them later, when it is known whether the recovered data has their writes.
-pub(super) fn diagnose_without_listing_leftover_files(
+pub(super) fn diagnose_without_leftovers(
     evidence: &Evidence<'_>,
 ) -> Result<Diagnosis, bolt::Error> {
     if has_never_stored_data(evidence) {
@@ -72,7 +72,7 @@ pub(super) fn diagnose_without_listing_leftover_files(
 pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     let mut findings = raft_file_findings(opened);
     match opened.db_on_disk() {
-        DbOnDisk::BypassedByRebuildOrSalvage(_) => findings.extend(unusable_db_finding(opened)),
+        DbOnDisk::Bypassed(_) => findings.extend(unusable_db_finding(opened)),
         DbOnDisk::Unchanged | DbOnDisk::BaseOfReplay(_) => {
             findings.extend_from_slice(opened.file_findings());
         }
@@ -241,7 +241,7 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
         };
         let is_normal_lack_of_checksum = finding.code == Code::NoTrailer;
         if !is_normal_lack_of_checksum {
-            diagnosis.add(verdict, with_advice_if_meta_header_is_damaged(finding));
+            diagnosis.add(verdict, with_meta_header_advice(finding));
         }
     }
 
@@ -272,7 +272,7 @@ fn looks_like_hot_copy(verification: &Verification) -> bool {
 
 /// Adds the findings about the db file on disk that the verification has not reported already.
 fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    for finding in opened.file_findings().iter().map(with_advice_if_meta_header_is_damaged) {
+    for finding in opened.file_findings().iter().map(with_meta_header_advice) {
         if diagnosis.findings.contains(&finding) {
             continue;
         }
@@ -290,7 +290,7 @@ fn is_damaged_meta_header(finding: &Finding) -> bool {
 
 /// Copies `finding`. If it is about a damaged header of a meta page, adds which programs accept the
 /// file.
-pub(super) fn with_advice_if_meta_header_is_damaged(finding: &Finding) -> Finding {
+pub(super) fn with_meta_header_advice(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if is_damaged_meta_header(&finding) {
         finding.message += ". etcd can start with this file and rewrites the header during \

@@ -85,7 +85,7 @@ fn correct_from_retained_entries(
     let Some(replay) = opened.wal_replay() else { return Ok(Vec::new()) };
     let Ok(db) = opened.database() else { return Ok(Vec::new()) };
     let corrections =
-        differences::right_values(&Store::new(db), raft_files.as_log(), replay.applied_to())?;
+        differences::correct_records(&Store::new(db), raft_files.as_log(), replay.applied_to())?;
 
     let mut repairs = Vec::new();
     for correction in corrections {

@@ -57,14 +57,14 @@ pub(super) struct ReplayMismatch {
     replayed_auth_revision: u64,
     /// The first revision at which the db has a record that the replay never had. A lost write
     /// leaves none.
-    pub first_db_revision_not_reproduced: Option<i64>,
+    pub first_unreproduced_revision: Option<i64>,
     /// The same, but also for the records that come from the WAL of that db.
     first_revision_differing_from_db: Option<i64>,
     /// Whether the db has something so old that the older db should have it too. That one may be
     /// the damaged one.
-    pub base_db_may_have_lost_records: bool,
+    pub base_may_lack_records: bool,
     /// Whether the db lacks something that a stale page may have brought back in the older db.
-    pub base_db_may_have_stale_records: bool,
+    pub base_may_be_stale: bool,
     /// The first entry on which servers disagree, if the db does not show that it was accepted.
     pub first_ambiguous_index: Option<u64>,
 }
@@ -191,9 +191,9 @@ impl ReplayMismatch {
 
             for difference in differences {
                 self.leases_users_and_roles.push(format!("{noun} {}", difference.printable_key));
-                self.base_db_may_have_lost_records |= difference.is_only_in_checked_db;
+                self.base_may_lack_records |= difference.is_only_in_checked_db;
                 // These records have no revision, so any of them may be an outdated version.
-                self.base_db_may_have_stale_records = true;
+                self.base_may_be_stale = true;
             }
         }
         Ok(())
@@ -246,7 +246,7 @@ impl ReplayMismatch {
             if differs {
                 self.differing_keys.insert(kv.key.to_vec());
                 // A stale page can bring back a record that the compaction removed.
-                self.base_db_may_have_stale_records |= is_compacted_in_base;
+                self.base_may_be_stale |= is_compacted_in_base;
                 if stored.is_some() {
                     self.note_unexpected_record(revision.main, checked_db);
                 }
@@ -259,7 +259,7 @@ impl ReplayMismatch {
     fn note_unexpected_record(&mut self, revision: i64, checked_db: &CheckedDb<'_>) {
         self.first_revision_differing_from_db.get_or_insert(revision);
         if revision <= checked_db.last_revision_in_file {
-            self.first_db_revision_not_reproduced.get_or_insert(revision);
+            self.first_unreproduced_revision.get_or_insert(revision);
         }
     }
 
@@ -296,7 +296,7 @@ impl ReplayMismatch {
         for Record { key, kv } in differing {
             self.differing_keys.insert(kv.key.to_vec());
             let predates_replay = kv.mod_revision <= base_keys.current_revision();
-            self.base_db_may_have_lost_records |=
+            self.base_may_lack_records |=
                 predates_replay && find_record(&base_keys, key)?.is_none();
         }
         Ok(())
@@ -305,7 +305,7 @@ impl ReplayMismatch {
     /// Whether page writes that never reached the disk explain the mismatch, and the rules of
     /// another etcd release do not.
     pub fn is_explained_by_lost_writes(&self) -> bool {
-        self.first_db_revision_not_reproduced.is_none() && self.first_ambiguous_index.is_none()
+        self.first_unreproduced_revision.is_none() && self.first_ambiguous_index.is_none()
     }
 
     /// Lists what differs, as a phrase such as `the revision (7 instead of 9) and 1 key (a)`.

@@ -6,7 +6,7 @@
 use serde::Serialize;
 
 use super::{
-    in_the_way::has_renamed_member_or_wal_dir,
+    in_the_way::has_renamed_dir,
     machine::missing_permission,
     unusable_db::{is_intact_db_ignored, uses_db_from_leader},
 };
@@ -186,7 +186,7 @@ fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Server) -> bool {
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
         _ => false,
     };
-    opened.findings_in_pages_read_at_startup().iter().any(is_fatal)
+    opened.startup_page_findings().iter().any(is_fatal)
 }
 
 fn find_rejected_data(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
@@ -221,17 +221,13 @@ fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProble
              serve, move the data dir away and start it again",
         );
     }
-    if has_renamed_member_or_wal_dir(opened) {
+    if has_renamed_dir(opened) {
         return outcome_unknown("the files do not have the names that etcd expects");
     }
 
     if let Some(LogEnd::Damaged(_, damage)) = &wal.end {
         let why = "the WAL is damaged";
-        return if damage.is_fatal_to_every_etcd_release() {
-            start_fails(why)
-        } else {
-            outcome_unknown(why)
-        };
+        return if damage.is_always_fatal() { start_fails(why) } else { outcome_unknown(why) };
     }
     if wal.oversized.is_some() && etcd_release == Server::V3_4 {
         return start_fails("the WAL contains a record of 10 MiB or more");

@@ -147,7 +147,7 @@ fn check_segment_size(opened: &Opened, wal_end: &wal::At, diagnosis: &mut Diagno
 /// Reports a WAL that ends with an incomplete record at `position`. The finding depends on whether
 /// committed entries are missing, and on whether further entries follow the gap.
 fn report_torn_write(opened: &Opened, position: &wal::At, diagnosis: &mut DiagnosisBuilder) {
-    if let Some(commit_index) = opened.committed_index_beyond_end_of_wal() {
+    if let Some(commit_index) = opened.commit_beyond_wal() {
         let message = format!(
             "the WAL ends with an incomplete record at {position}, although the files show that \
              the entries up to {commit_index} were committed"

@@ -5,7 +5,7 @@ use std::{error::Error as _, path::PathBuf};
 use super::{
     Verdict, Way,
     builder::DiagnosisBuilder,
-    in_the_way::files_to_move_if_start_is_possible,
+    in_the_way::files_blocking_start,
     unusable_db::{is_own_db_intact, wal_only_summary},
     wal_end::check_end_of_wal,
 };
@@ -328,8 +328,7 @@ fn check_snapshot_ahead(opened: &Opened, replay: &Report, diagnosis: &mut Diagno
     };
 
     let should_etcd_rebuild_db = false;
-    let blocking_files =
-        files_to_move_if_start_is_possible(opened, should_etcd_rebuild_db).unwrap_or_default();
+    let blocking_files = files_blocking_start(opened, should_etcd_rebuild_db).unwrap_or_default();
     let remedy = if blocking_files.is_empty() {
         "you can recover a new cluster from the WAL".to_owned()
     } else {

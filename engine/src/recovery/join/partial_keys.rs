@@ -8,7 +8,7 @@ use super::slot::{
 use crate::{
     formats::pb::{
         kvpb::{Compare, CompareTarget},
-        writes::demanded,
+        writes::compared_mod_revision,
     },
     input::replay::kv::{Condition, Interval},
 };
@@ -127,7 +127,7 @@ impl<'a> PartialKeySpace<'a> {
         let lookup = self.look_up_before(key, txn_revision);
         let likely_holds = match lookup.live_record.and_then(HistoryItem::key_value) {
             Some(kv) => condition.holds_for(&kv),
-            None => condition.holds_for_nothing(),
+            None => condition.holds_for_missing_key(),
         };
 
         if lookup.is_certain_despite_gaps {
@@ -141,7 +141,7 @@ impl<'a> PartialKeySpace<'a> {
         }
 
         let expects_existing_key = |mod_revision: &i64| *mod_revision > 0;
-        match demanded(compare).filter(expects_existing_key) {
+        match compared_mod_revision(compare).filter(expects_existing_key) {
             Some(expected_revision) => {
                 self.evaluate_mod_revision(key, expected_revision, txn_revision, likely_holds)
             }

@@ -35,7 +35,7 @@ impl DataLossLedger {
     pub(super) fn may_restore_explain_losses(&self, first_report_index: usize) -> bool {
         let has_other_cause = |report: &LedgerLine| {
             let is_recovered_data_itself_suspect = report.cause.is_simulation_mismatch();
-            let has_no_restore_in_between = report.shares_raft_log_with_recovered_data();
+            let has_no_restore_in_between = report.shares_raft_log();
             is_recovered_data_itself_suspect || has_no_restore_in_between
         };
         self.has_possible_loss_since(first_report_index)
@@ -258,15 +258,14 @@ impl UnusedFileChecker<'_> {
     /// below that of `old_backup`, before the last restore of the recovered data. That earlier
     /// restore then explains why the last writes of `old_backup` are missing.
     fn is_discarded_by_earlier_restore(&self, old_backup: &BackupFacts) -> bool {
-        let last_restored_revision =
-            Some(self.evidence.recovered_db.min_revision_at_raft_log_start());
+        let last_restored_revision = Some(self.evidence.recovered_db.min_start_revision());
         let mut other_backups = self
-            .unchosen_files_in_backup_folder
+            .unchosen_files
             .iter()
             .filter_map(|unchosen_file| unchosen_file.why_not_chosen.facts_if_presumed_older());
 
         other_backups.any(|backup| {
-            let estimated_restored_revision = backup.min_revision_at_raft_log_start();
+            let estimated_restored_revision = backup.min_start_revision();
             let has_discarded_old_writes = estimated_restored_revision < old_backup.revision;
             let precedes_last_restore = estimated_restored_revision < last_restored_revision;
             backup.shows_restore_since(&[old_backup])
@@ -323,7 +322,7 @@ impl UnusedFileChecker<'_> {
             return old_revision < backup_db.revision;
         }
 
-        let min_revision_after_restore = backup_db.min_revision_at_raft_log_start();
+        let min_revision_after_restore = backup_db.min_start_revision();
         old_revision < min_revision_after_restore
     }
 
@@ -362,7 +361,7 @@ impl DbAndWal<'_> {
         let revision = highest_named_revision(wal);
         // An index is only of use beside a revision, because their distance shows a restore.
         let is_revision_known = revision > UNKNOWN_REVISION;
-        let index = is_revision_known.then_some(wal.last_index_including_unreadable);
+        let index = is_revision_known.then_some(wal.last_known_index);
         Some(BackupFacts {
             time,
             revision: Some(revision),

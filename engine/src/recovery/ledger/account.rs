@@ -36,14 +36,14 @@ pub struct RecoveredData<'s> {
     pub is_restore_from_base_confirmed: bool,
     /// Its raft entries, if it was joined from the intact parts of several damaged inputs. It then
     /// has no base, so every input needs evidence.
-    pub entries_merged_from_damaged_inputs: Option<&'s [EntryRef<'s>]>,
+    pub joined_entries: Option<&'s [EntryRef<'s>]>,
     /// The reports of an earlier recovery, if the base was rebuilt by repeating that recovery.
     pub reports_of_earlier_recovery: &'s [LedgerLine],
 }
 
 impl RecoveredData<'_> {
     fn is_joined(&self) -> bool {
-        self.entries_merged_from_damaged_inputs.is_some()
+        self.joined_entries.is_some()
     }
 
     fn is_built_on_db_of(&self, input_index: InputIndex) -> bool {
@@ -169,7 +169,7 @@ impl DataLossLedger {
                     let file_checker = UnusedFileChecker::new(
                         &evidence,
                         opened,
-                        input.unchosen_files_in_backup_folder,
+                        input.unchosen_files,
                         is_whole_wal_recovered,
                         given_inputs,
                         options,
@@ -293,7 +293,7 @@ fn read_dbs_and_wals<'a>(
         dbs_and_wals.push(db_and_wal);
     }
 
-    if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
+    if let Some(joined_entries) = recovered.joined_entries {
         let joined_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
         let index_after_last_input = InputIndex::new(given_inputs.len());
         dbs_and_wals.push(DbAndWal {

@@ -76,7 +76,7 @@ impl DataLossLedger {
         let base_input = inputs.for_input(recovered.base_input);
         let mut warnings = BTreeMap::new();
 
-        if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
+        if let Some(joined_entries) = recovered.joined_entries {
             if let Some(last_index) =
                 last_applied_joined_index(evidence.recovered_db, joined_entries, base_input)?
             {

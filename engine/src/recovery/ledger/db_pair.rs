@@ -341,7 +341,7 @@ impl OldAndNewDb<'_> {
             let can_tell_bump_from_writes = revision_without_round_bump < bumped_revision;
             return can_tell_bump_from_writes.then_some(revision_without_round_bump);
         }
-        Some(self.new_db.min_revision_at_raft_log_start())
+        Some(self.new_db.min_start_revision())
     }
 
     /// Whether the old db is an earlier state of the very cluster whose backup was restored to give
@@ -360,7 +360,7 @@ impl OldAndNewDb<'_> {
         let is_own_write = is_written_after_bump || !self.old_db.is_known_to_be_restored();
 
         let restored_revision =
-            comparison.new_restored_from.unwrap_or(self.new_db.min_revision_at_raft_log_start());
+            comparison.new_restored_from.unwrap_or(self.new_db.min_start_revision());
         is_own_write && restored_revision > last_old_write_revision
     }
 }

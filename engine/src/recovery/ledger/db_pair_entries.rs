@@ -125,7 +125,7 @@ impl OldAndNewDb<'_> {
         // bound is known.
         let may_end_at_restored_revision = match comparison.new_restored_from {
             Some(restored_revision) => restored_revision == last_old_write_revision,
-            None => last_old_write_revision >= self.new_db.min_revision_at_raft_log_start(),
+            None => last_old_write_revision >= self.new_db.min_start_revision(),
         };
         let old_may_be_restored_backup =
             log_match != WalMatch::Confirmed && may_end_at_restored_revision;

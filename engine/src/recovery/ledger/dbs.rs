@@ -59,7 +59,7 @@ impl RecoveryEvidence<'_, '_> {
             };
             *recovered_wal_prefix = Some(RecoveredPrefix {
                 last_index: checked_index,
-                is_same_raft_log: report.shares_raft_log_with_recovered_data(),
+                is_same_raft_log: report.shares_raft_log(),
                 evidence,
             });
         }

@@ -108,7 +108,7 @@ impl<'a> IntactDb<'a> {
     /// The lowest revision at which the raft log of this db can have begun, given that each entry
     /// makes at most one revision. A new cluster begins at 1, so a higher result shows that the
     /// cluster was restored from a snapshot.
-    pub fn min_revision_at_raft_log_start(&self) -> i64 {
+    pub fn min_start_revision(&self) -> i64 {
         let max_revisions_since_bootstrap = self.applied_index;
         self.revision.saturating_sub_unsigned(max_revisions_since_bootstrap).max(EMPTY_DB_REVISION)
     }
@@ -127,7 +127,7 @@ impl<'a> IntactDb<'a> {
 
     /// Whether the revision is too high for the raft index, which only a restore can cause.
     pub fn is_known_to_be_restored(&self) -> bool {
-        self.min_revision_at_raft_log_start() > EMPTY_DB_REVISION
+        self.min_start_revision() > EMPTY_DB_REVISION
     }
 
     /// Whether one raft log can have led from this db, at `position`, to the `later` one. Each

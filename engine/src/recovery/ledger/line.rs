@@ -203,7 +203,7 @@ impl LedgerLine {
 
     /// Whether the db or WAL that this report is about has entries of the recovered data's raft
     /// log, so that no restore lies between them.
-    pub(crate) fn shares_raft_log_with_recovered_data(&self) -> bool {
+    pub(crate) fn shares_raft_log(&self) -> bool {
         matches!(
             self.timeline,
             RelationToRecoveredData::SameRaftLog | RelationToRecoveredData::SameRaftLogThenDiverged
@@ -227,8 +227,7 @@ impl LedgerLine {
 
     pub(super) fn mark_as_diverged(&mut self) {
         let has_diverged = true;
-        self.timeline =
-            RelationToRecoveredData::new(self.shares_raft_log_with_recovered_data(), has_diverged);
+        self.timeline = RelationToRecoveredData::new(self.shares_raft_log(), has_diverged);
     }
 
     /// Changes the explanation to say that the members have diverged. The status stays, because it

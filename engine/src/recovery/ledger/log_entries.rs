@@ -23,7 +23,7 @@ pub struct WalEntries<'a> {
     /// client may have seen them succeed.
     pub discarded_runs: Vec<Vec<EntryRef<'a>>>,
     /// The index of the last entry that the files show to have existed, even if it is unreadable.
-    pub last_index_including_unreadable: u64,
+    pub last_known_index: u64,
     /// The index of the last entry that the files show to be committed.
     pub commit_index: u64,
     /// The index of the last entry that a restore wrote, if one began the log.
@@ -53,8 +53,7 @@ impl<'a> WalEntries<'a> {
         let lost_entry_count = u64::from(may_have_lost_last_entry(raw_wal));
         let hard_state =
             after_damage.and_then(|section| section.hard_state).unwrap_or(raw_wal.hard_state);
-        wal.last_index_including_unreadable =
-            last_index.saturating_add(lost_entry_count).max(hard_state.commit());
+        wal.last_known_index = last_index.saturating_add(lost_entry_count).max(hard_state.commit());
         wal.commit_index =
             if is_only_voter { hard_state.commit().max(last_index) } else { hard_state.commit() };
 
@@ -120,7 +119,7 @@ impl<'a> WalEntries<'a> {
         let last_index = self.entries.last().map_or(0, |entry| entry.index);
         let is_complete = self.has_entry(1)
             && self.entries.len() as u64 == last_index
-            && self.last_index_including_unreadable <= last_index.max(consistent_index);
+            && self.last_known_index <= last_index.max(consistent_index);
         let shows_new_cluster = self.restore_index.is_some() || !self.discarded_runs.is_empty();
 
         let is_client_write = |entry: &EntryRef<'_>| {

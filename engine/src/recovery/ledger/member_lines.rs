@@ -106,9 +106,8 @@ impl DataLossLedger {
         let is_whole_wal_recovered = has_recovered_prefix && !wal_report.is_possible_loss();
         self.note_served_revisions(evidence, input, wal, &wal_report, has_recovered_prefix);
 
-        let has_db_applied_whole_wal = input
-            .replayed_db()
-            .is_some_and(|db| wal.last_index_including_unreadable <= db.applied_index);
+        let has_db_applied_whole_wal =
+            input.replayed_db().is_some_and(|db| wal.last_known_index <= db.applied_index);
         // After a warning about this WAL, a second report must not call it contained.
         let would_contradict_replay_warning =
             replay_warning.is_some() && !wal_report.is_possible_loss();
@@ -314,13 +313,11 @@ fn merge_reports_of_same_loss(
     }
 
     let is_wal_the_only_evidence = db_report.is_inconclusive() && has_recovered_prefix;
-    let is_wal_report_more_precise = wal_report.is_proven_loss()
-        && (wal_report.shares_raft_log_with_recovered_data() || is_wal_the_only_evidence);
+    let is_wal_report_more_precise =
+        wal_report.is_proven_loss() && (wal_report.shares_raft_log() || is_wal_the_only_evidence);
     if is_wal_report_more_precise {
-        let timeline = RelationToRecoveredData::new(
-            wal_report.shares_raft_log_with_recovered_data(),
-            db_report.has_diverged(),
-        );
+        let timeline =
+            RelationToRecoveredData::new(wal_report.shares_raft_log(), db_report.has_diverged());
         *db_report = LedgerLine { revisions: db_report.revisions, timeline, ..wal_report };
     }
     db_report.part = LedgerPart::DbAndWal;

@@ -14,7 +14,7 @@ use crate::{
     base::limits::Limits,
     input::{
         archive::real_path,
-        inventory::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db},
+        inventory::{Entry, EntryKind, Needs, has_temporary_db_name},
         member::{self, AppliedEntries, Opened, Options},
     },
     keyspace::{mvcc, snapshot::verify},
@@ -30,7 +30,7 @@ pub(super) struct UnusedFileChecker<'s> {
     /// The input in or beside which the files lie.
     pub enclosing_input: &'s Opened,
     /// The other files in the folder of backups, if `enclosing_input` was chosen from one.
-    pub unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
+    pub unchosen_files: &'s [UnchosenBackupFile],
     /// Whether the recovered data has all that the member of `enclosing_input` ever applied.
     pub is_whole_wal_recovered: bool,
     /// The inputs that the caller gave.
@@ -46,7 +46,7 @@ impl<'s> UnusedFileChecker<'s> {
     pub fn new(
         evidence: &'s RecoveryEvidence<'s, 's>,
         enclosing_input: &'s Opened,
-        unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
+        unchosen_files: &'s [UnchosenBackupFile],
         is_whole_wal_recovered: bool,
         given_inputs: &'s [RecoveryInput<'s>],
         options: &'s Options,
@@ -54,7 +54,7 @@ impl<'s> UnusedFileChecker<'s> {
         Self {
             evidence,
             enclosing_input,
-            unchosen_files_in_backup_folder,
+            unchosen_files,
             is_whole_wal_recovered,
             given_inputs,
             options,
@@ -74,10 +74,8 @@ impl<'s> UnusedFileChecker<'s> {
     /// from a directory, the other files there. Files that are checked with another input are left
     /// out.
     pub fn report_nearby_files(&self, ledger: &mut DataLossLedger) -> Result<(), LedgerError> {
-        let unused_files = self
-            .enclosing_input
-            .list_extra_files_in_data_dir(self.evidence.progress)
-            .map_err(mvcc::Error::from)?;
+        let unused_files =
+            self.enclosing_input.extra_files(self.evidence.progress).map_err(mvcc::Error::from)?;
         for file in &unused_files {
             let is_checked_elsewhere = self.is_in_other_input(&file.path)
                 || self.is_beside_nested_input(&file.path)
@@ -87,7 +85,7 @@ impl<'s> UnusedFileChecker<'s> {
             }
         }
 
-        for unchosen_file in self.unchosen_files_in_backup_folder {
+        for unchosen_file in self.unchosen_files {
             let path = &unchosen_file.entry.path;
             let is_already_handled = unused_files.iter().any(|file| file.path == *path);
             if !is_already_handled && !self.is_in_other_input(path) {
@@ -104,11 +102,7 @@ impl<'s> UnusedFileChecker<'s> {
         file: &Entry,
     ) -> Result<(), LedgerError> {
         let first_report_index = ledger.reports.len();
-        match self
-            .unchosen_files_in_backup_folder
-            .iter()
-            .find(|unchosen_file| unchosen_file.entry == *file)
-        {
+        match self.unchosen_files.iter().find(|unchosen_file| unchosen_file.entry == *file) {
             Some(unchosen_file) => self.report_unchosen_file(ledger, unchosen_file)?,
             None => self.report_file_or_dir(ledger, file)?,
         }
@@ -148,7 +142,7 @@ impl<'s> UnusedFileChecker<'s> {
         let enclosing_path = real_path(&self.enclosing_input.located().path);
         let nested_inputs =
             self.other_inputs().filter(|input| real_path(input.path).starts_with(&enclosing_path));
-        nested_inputs.flat_map(|input| input.unchosen_files_in_backup_folder).any(
+        nested_inputs.flat_map(|input| input.unchosen_files).any(
             |UnchosenBackupFile { entry, .. }| {
                 entry.path.file_name() == path.file_name()
                     && real_path(&entry.path) == real_path(path)
@@ -223,7 +217,7 @@ impl<'s> UnusedFileChecker<'s> {
         let is_from_other_program = file.kind == EntryKind::Foreign;
         // A file without records is suspicious if it looks like etcd data, unless it is one of
         // etcd's temporary copies of a db.
-        let is_etcd_temp_db = is_named_like_etcd_temporary_db(path);
+        let is_etcd_temp_db = has_temporary_db_name(path);
         let mut should_have_records =
             file.may_hold_data() && !is_etcd_temp_db && !is_from_other_program;
 
@@ -277,12 +271,7 @@ impl<'s> UnusedFileChecker<'s> {
     ) -> Result<(), LedgerError> {
         let path = &opened.located().path;
         let archived_wal = opened.read_archived_wal(AppliedEntries::Included, self.options)?;
-        let input = RecoveryInput {
-            path,
-            opened: Ok(opened),
-            is_intact,
-            unchosen_files_in_backup_folder: &[],
-        };
+        let input = RecoveryInput { path, opened: Ok(opened), is_intact, unchosen_files: &[] };
 
         let first_report_index = ledger.reports.len();
         let was_highest_revision_unknown = ledger.is_highest_served_revision_unknown;
@@ -326,7 +315,7 @@ impl<'s> UnusedFileChecker<'s> {
         let nested_file_checker = UnusedFileChecker::new(
             self.evidence,
             opened,
-            input.unchosen_files_in_backup_folder,
+            input.unchosen_files,
             is_whole_wal_recovered,
             self.given_inputs,
             self.options,

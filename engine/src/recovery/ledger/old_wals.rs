@@ -38,14 +38,13 @@ impl RecoveryEvidence<'_, '_> {
 
         // A restore forgets the removed members, but one with the old token gives their ids again.
         let highest_seen_revision = highest_named_revision(wal);
-        let may_predate_restore = highest_seen_revision.max(EMPTY_DB_REVISION)
-            < recovered_db.min_revision_at_raft_log_start();
+        let may_predate_restore =
+            highest_seen_revision.max(EMPTY_DB_REVISION) < recovered_db.min_start_revision();
         let is_same_raft_log = !may_predate_restore
             && highest_seen_revision <= recovered_db.revision
             && recovered_db.term.is_none_or(|term| last_entry.term <= term);
-        let has_cluster_continued = wal.last_index_including_unreadable
-            < recovered_db.applied_index
-            && self.first_conflict(wal).is_none();
+        let has_cluster_continued =
+            wal.last_known_index < recovered_db.applied_index && self.first_conflict(wal).is_none();
 
         // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
         // voters rule that out, and so do ordinary removals.
@@ -59,10 +58,7 @@ impl RecoveryEvidence<'_, '_> {
             && has_cluster_continued
             && rules_out_force_new_cluster;
         has_kept_all_entries.then(|| {
-            RecoveredPrefix::in_same_raft_log(
-                wal.last_index_including_unreadable,
-                WalEvidence::MemberRemoved,
-            )
+            RecoveredPrefix::in_same_raft_log(wal.last_known_index, WalEvidence::MemberRemoved)
         })
     }
 

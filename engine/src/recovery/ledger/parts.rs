@@ -39,7 +39,7 @@ pub struct RecoveryInput<'a> {
     /// own log.
     pub is_intact: bool,
     /// The other files in the folder of backups, if it was chosen from one.
-    pub unchosen_files_in_backup_folder: &'a [UnchosenBackupFile],
+    pub unchosen_files: &'a [UnchosenBackupFile],
 }
 
 /// A db and the log that belongs to it. Either may be missing.
@@ -86,7 +86,7 @@ impl<'a> DbAndWal<'a> {
         if let Some(archived_wal) = archived_wal {
             db_and_wal.wal = Some(WalEntries {
                 entries: archived_wal.entries(),
-                last_index_including_unreadable: last_archived_index,
+                last_known_index: last_archived_index,
                 commit_index: last_archived_index,
                 ..WalEntries::default()
             });
@@ -99,8 +99,7 @@ impl<'a> DbAndWal<'a> {
             db_and_wal.read_db(opened, input.is_intact)?;
             let has_unused_wal = !input.is_intact && opened.is_restored_salvage();
             if !has_unused_wal && let Some(mut wal) = db_and_wal.read_wal(opened) {
-                wal.last_index_including_unreadable =
-                    wal.last_index_including_unreadable.max(last_archived_index);
+                wal.last_known_index = wal.last_known_index.max(last_archived_index);
                 db_and_wal.wal = Some(wal);
             }
         }
@@ -183,8 +182,7 @@ impl<'a> DbAndWal<'a> {
         let snapshots_beyond_wal_end =
             raft_snapshots.iter().filter(|snapshot| snapshot.covers_entries_lost_from(raw_wal));
         for snapshot in snapshots_beyond_wal_end {
-            wal.last_index_including_unreadable =
-                wal.last_index_including_unreadable.max(snapshot.name.index);
+            wal.last_known_index = wal.last_known_index.max(snapshot.name.index);
         }
 
         let proven_commit_index = replay.map_or(0, |replay| replay.target.known);
@@ -198,7 +196,7 @@ impl<'a> DbAndWal<'a> {
             let last_index = entries.last().map_or(0, |entry| entry.index);
             return Some(WalEntries {
                 entries,
-                last_index_including_unreadable: last_index,
+                last_known_index: last_index,
                 owner: wal.owner,
                 ..WalEntries::default()
             });

@@ -264,7 +264,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// could have acknowledged a write that none of these WALs has.
     fn count_complete_voter_wals(&self) -> usize {
         let wals = self.copies_of_recovered_log().map(|copy| copy.wal);
-        let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_index_including_unreadable));
+        let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_known_index));
         let owners = set_of(complete_wals.filter_map(|wal| wal.owner));
         owners.intersection(&self.recovered_db.voters).count()
     }

@@ -17,7 +17,7 @@ use crate::{
     formats::wal::{Log, LogEnd, Segment, SegmentName},
     input::{
         datadir,
-        inventory::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db},
+        inventory::{Entry, EntryKind, Needs, has_temporary_db_name},
         member,
     },
 };
@@ -115,7 +115,7 @@ impl UnusedFileChecker<'_> {
         let Some(files) = self.enclosing_input.member_files() else { return false };
         let path = &entry.path;
         let is_moved_aside = path.ends_with("snap/db.aside");
-        let has_name_of_copy = is_named_like_etcd_temporary_db(path) || is_moved_aside;
+        let has_name_of_copy = has_temporary_db_name(path) || is_moved_aside;
         let is_interrupted_snapshot_save = entry.kind == EntryKind::UnfinishedBackup;
         is_interrupted_snapshot_save || (has_name_of_copy && path.parent() == files.db.parent())
     }

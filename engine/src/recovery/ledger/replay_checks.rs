@@ -108,8 +108,7 @@ impl DataLossLedger {
         let bolt_db = Db::from_bytes(db_file.bytes(), Limits::default()).ok();
         let previous_db = bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
         let index_may_have_gone_backwards = previous_db.is_none_or(|previous| {
-            let is_from_same_raft_log = previous.applied_index
-                <= wal.last_index_including_unreadable
+            let is_from_same_raft_log = previous.applied_index <= wal.last_known_index
                 && previous.members == evidence.recovered_db.members;
             is_from_same_raft_log && previous.applied_index > consistent_index
         });

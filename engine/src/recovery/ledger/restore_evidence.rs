@@ -71,7 +71,7 @@ impl RecoveryEvidence<'_, '_> {
             let item = item?;
             if is_bump_marker(&item) {
                 let is_bump_of_earlier_restore =
-                    revision_of(&item)? < self.recovered_db.min_revision_at_raft_log_start();
+                    revision_of(&item)? < self.recovered_db.min_start_revision();
                 is_after_last_restore = !is_bump_of_earlier_restore;
                 shares_record_after_bump = false;
                 shares_current_record = false;
@@ -92,13 +92,12 @@ impl RecoveryEvidence<'_, '_> {
     /// last restore, for example because a machine was set back to a disk image. That restore then
     /// does not explain why the recovered data lacks the writes of `old_db`.
     ///
-    /// The recovered data's records up to its `min_revision_at_raft_log_start` came from the
+    /// The recovered data's records up to its `min_start_revision` came from the
     /// restored backup. If `old_db` continues that backup, it had each of them too. Records from
     /// before the raft log of `old_db` are not compared, because `old_db` may itself come from a
     /// restore.
     pub fn diverged_before_last_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
-        let last_restored_revision =
-            self.recovered_db.min_revision_at_raft_log_start().min(old_db.revision);
+        let last_restored_revision = self.recovered_db.min_start_revision().min(old_db.revision);
         // Building this index reads the whole db, so it waits until a compacted record needs it.
         let mut cached_old_keys = None;
 
@@ -109,7 +108,7 @@ impl RecoveryEvidence<'_, '_> {
             if revision > last_restored_revision {
                 break;
             }
-            let predates_old_log = revision <= old_db.min_revision_at_raft_log_start();
+            let predates_old_log = revision <= old_db.min_start_revision();
             if is_bump_marker(&item) || predates_old_log {
                 continue;
             }

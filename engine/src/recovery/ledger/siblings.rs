@@ -169,14 +169,11 @@ impl UnusedFileChecker<'_> {
         if puts.is_empty() {
             return Ok(SampleComparison::NotCompared);
         }
-        Ok(
-            match backup.has_writes_as_current_versions(&puts, self.options, self.evidence.progress)
-            {
-                Some(true) => SampleComparison::Equal,
-                Some(false) => SampleComparison::Different,
-                None => SampleComparison::NotCompared,
-            },
-        )
+        Ok(match backup.are_writes_live(&puts, self.options, self.evidence.progress) {
+            Some(true) => SampleComparison::Equal,
+            Some(false) => SampleComparison::Different,
+            None => SampleComparison::NotCompared,
+        })
     }
 
     /// The result for the backup `entry`, whose `facts` give a lower revision than the recovered

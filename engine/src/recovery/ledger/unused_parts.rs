@@ -101,7 +101,7 @@ impl DataLossLedger {
             path: &run.path,
             opened: final_data.as_ref().ok_or(no_error_message),
             is_intact: true,
-            unchosen_files_in_backup_folder: &[],
+            unchosen_files: &[],
         };
         let is_whole_wal_recovered =
             self.report_discovered_input(evidence, &input, Some(&archived_wal), options)?;

@@ -76,8 +76,7 @@ impl RecoveryEvidence<'_, '_> {
         let is_match_weakened_by_compaction =
             matched_write.revision <= recovered_db.compact_revision;
         let do_clients_contradict_match = || {
-            let should_whole_wal_be_applied =
-                wal.last_index_including_unreadable <= recovered_db.applied_index;
+            let should_whole_wal_be_applied = wal.last_known_index <= recovered_db.applied_index;
             should_whole_wal_be_applied && highest_named_revision(wal) > recovered_db.revision
         };
         if is_match_weakened_by_compaction && do_clients_contradict_match() {

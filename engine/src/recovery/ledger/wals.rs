@@ -154,7 +154,7 @@ impl RecoveryEvidence<'_, '_> {
         let is_recovered_db_past_tail = tail.is_same_raft_log
             && !tail.may_be_discarded
             && tail.conflict.is_none()
-            && wal.last_index_including_unreadable <= self.recovered_db.applied_index;
+            && wal.last_known_index <= self.recovered_db.applied_index;
         if changes_nothing && (tail.are_all_entries_readable || is_recovered_db_past_tail) {
             let reason = match recovered_prefix {
                 Some(recovered_prefix) => {
@@ -191,10 +191,8 @@ impl RecoveryEvidence<'_, '_> {
         let has_diverged = tail.conflict.is_some() && !is_superseded;
 
         let mut report = self.describe_missing_writes(reason, tail.entries)?;
-        report.entries = Some((
-            tail.index_before_tail.saturating_add(1),
-            tail.wal.last_index_including_unreadable,
-        ));
+        report.entries =
+            Some((tail.index_before_tail.saturating_add(1), tail.wal.last_known_index));
         report.timeline = RelationToRecoveredData::new(tail.is_same_raft_log, has_diverged);
         if !tail.are_all_entries_readable {
             report.writes = None;
@@ -217,8 +215,7 @@ impl RecoveryEvidence<'_, '_> {
         };
 
         let entries = wal.after(index_before_tail);
-        let expected_entry_count =
-            wal.last_index_including_unreadable.saturating_sub(index_before_tail);
+        let expected_entry_count = wal.last_known_index.saturating_sub(index_before_tail);
         let conflict = self.first_conflict_after(wal, index_before_tail);
         let may_be_discarded =
             self.force_new_cluster_index().is_some_and(|index| index > index_before_tail)
@@ -277,9 +274,7 @@ impl RecoveryEvidence<'_, '_> {
         // Raft indexes can only be compared if no restore has begun to count them anew.
         let are_indexes_comparable =
             tail.is_same_raft_log || !recovered_db.is_known_to_be_restored();
-        if are_indexes_comparable
-            && tail.wal.last_index_including_unreadable > recovered_db.applied_index
-        {
+        if are_indexes_comparable && tail.wal.last_known_index > recovered_db.applied_index {
             if tail.are_all_entries_readable {
                 LossCheckOutcome::EntriesBeyondRecoveredData
             } else {
@@ -297,7 +292,7 @@ impl RecoveryEvidence<'_, '_> {
     fn do_requests_predate_restore(&self, wal: &WalEntries<'_>) -> bool {
         let highest_revision = highest_named_revision(wal);
         let names_any_revision = highest_revision > 0;
-        let min_restored_revision = self.recovered_db.min_revision_at_raft_log_start();
+        let min_restored_revision = self.recovered_db.min_start_revision();
         names_any_revision && highest_revision < min_restored_revision
     }
 

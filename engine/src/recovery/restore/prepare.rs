@@ -133,7 +133,7 @@ impl<'a> Prepared<'a> {
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of
     /// copying it. This changes its meta pages and its end. If the values are still compressed, the
     /// file has only leaves.
-    pub(crate) fn reusing_file_as_db_of_first_member(mut self, file: Option<&'a File>) -> Self {
+    pub(crate) fn with_reusable_file(mut self, file: Option<&'a File>) -> Self {
         if let Some(allocated_file) = file {
             for filesystem in &mut self.filesystems {
                 filesystem.count_as_free(allocated_file);
@@ -254,7 +254,7 @@ impl<'a> Prepared<'a> {
 
 impl Plan {
     /// The path of the first member's db.
-    pub(crate) fn output_db_path_of_first_member(&self) -> Option<PathBuf> {
+    pub(crate) fn first_db_path(&self) -> Option<PathBuf> {
         Some(self.layout.final_path(&self.members.first()?.member_paths.snap_dir.join("db")))
     }
 }

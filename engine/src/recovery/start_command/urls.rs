@@ -186,7 +186,7 @@ impl Endpoint {
     /// Parses a URL. Returns `None` for a Unix socket, or if the port is not a number.
     fn of(url: &str) -> Option<(PeerUrl, Self)> {
         let url = PeerUrl::parse(url).ok()?;
-        let (scheme, host, port) = url.over_ip()?;
+        let (scheme, host, port) = url.tcp_address()?;
         let endpoint = Self { scheme: scheme.to_owned(), host: host.to_owned(), port };
         Some((url, endpoint))
     }

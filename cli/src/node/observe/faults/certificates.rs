@@ -19,7 +19,7 @@ const DEFAULT_API_PORT: &str = "6443";
 
 /// Reports the first outdated certificate of etcd or the control plane. A renewal needs a restart,
 /// so if there are `obstacles` to a start, the remedy is that of the first obstacle.
-pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
+pub(super) fn node_fault(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
     let (node, request) = (&host.node, &host.request);
     let kubeconfigs =
         node.kubelet.iter().flat_map(|it| &it.clients).filter_map(|pod| pod.kubeconfig.as_deref());
@@ -49,7 +49,7 @@ pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
 /// Reports an outdated client certificate of the kubelet, unless it has a usable bootstrap
 /// kubeconfig. The kubelet does not start with such a certificate, and `kubeadm certs renew` does
 /// not renew it.
-pub(super) fn of_kubelet(host: &Host<'_>, observation: &Observation) -> Option<Fault> {
+pub(super) fn kubelet_fault(host: &Host<'_>, observation: &Observation) -> Option<Fault> {
     let bootstrap = Path::new(BOOTSTRAP_CONFIG);
     if bootstrap.exists() && outdated_kubeconfig(bootstrap).is_none() {
         return None;
@@ -72,7 +72,7 @@ pub(super) fn of_kubelet(host: &Host<'_>, observation: &Observation) -> Option<F
 
 /// Reports running members whose outdated peer certificates prevent an election, which a recovery
 /// would not fix. Only `doctor` checks this, and only if no member is serving.
-pub(super) fn of_other_members(host: &Host<'_>, observation: &Observation) -> Option<Fault> {
+pub(super) fn peer_fault(host: &Host<'_>, observation: &Observation) -> Option<Fault> {
     let has_leader = observation.local_etcd.status_if_serving().is_some()
         || observation.serving_peers().next().is_some();
     if host.request.verb != Verb::Doctor || has_leader {

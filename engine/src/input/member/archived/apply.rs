@@ -36,7 +36,7 @@ use crate::{
 pub(crate) struct ReplayStart {
     pub archiver_run: WalArchiverRun,
     pub base_snapshot: BaseSnapshot,
-    pub raft_index_before_each_wal_dir: Arc<[u64]>,
+    pub wal_dir_starts: Arc<[u64]>,
     /// The known jumps of the archiver's clock, by which times are corrected. They are only read
     /// for a query about a time.
     pub archiver_clock_jumps: Arc<ArchiverClockJumps>,
@@ -46,12 +46,12 @@ impl ReplayStart {
     pub fn new(
         run: &WalArchiverRun,
         base_snapshot: BaseSnapshot,
-        raft_index_before_each_wal_dir: Arc<[u64]>,
+        wal_dir_starts: Arc<[u64]>,
     ) -> Self {
         Self {
             archiver_run: run.clone(),
             base_snapshot,
-            raft_index_before_each_wal_dir,
+            wal_dir_starts,
             archiver_clock_jumps: Arc::default(),
         }
     }
@@ -72,7 +72,7 @@ impl ReplayStart {
             .contents(&options.unpacking)
             .map_err(|error| Error::from_archive_error(&run.path, error))?;
 
-        let raft_indexes = Arc::<[u64]>::from(contents.raft_index_before_each_wal_dir);
+        let raft_indexes = Arc::<[u64]>::from(contents.wal_dir_starts);
         let start_at = |base_snapshot| Self::new(run, base_snapshot, Arc::clone(&raft_indexes));
         Ok(contents.base_snapshots.into_iter().map(start_at).collect())
     }
@@ -145,7 +145,7 @@ impl ReplayStart {
             damage: None,
             backwards_clock_warning: None,
             archiver_runs: Arc::from([self.archiver_run.clone()]),
-            may_member_wal_overshoot_requested_time: false,
+            wal_may_overshoot: false,
         }
     }
 
@@ -190,9 +190,8 @@ impl ReplayStart {
             error => error,
         };
 
-        let opened =
-            open_file(Located::file(&path), &options.with_only_file_access_options(), progress)
-                .map_err(classify_error)?;
+        let opened = open_file(Located::file(&path), &options.file_access_only(), progress)
+            .map_err(classify_error)?;
         let is_complete_compressed_snapshot =
             opened.unpacked().is_some() && !opened.lost_data_in_unpacking() && opened.is_snapshot();
         if !is_complete_compressed_snapshot {
@@ -265,7 +264,7 @@ impl EntryReplayer<'_> {
         let mut archived_wal = ArchivedLogReader::after(
             self.position.index,
             &start.archiver_run,
-            &start.raft_index_before_each_wal_dir,
+            &start.wal_dir_starts,
             &options.unpacking,
         );
 
@@ -323,7 +322,7 @@ impl EntryReplayer<'_> {
             self.apply_entry(state, &entry, clock_corrected_time)?;
         }
 
-        self.record_no_commits_until(block.earliest_time_of_next_commit);
+        self.record_no_commits_until(block.next_commit_not_before);
         Ok(ControlFlow::Continue(()))
     }
 

@@ -56,7 +56,7 @@ impl<'o> WalDecision<'o> {
         let may_have_entries_after_damage = matches!(wal.end, LogEnd::Damaged(..));
         let may_wal_extend_past_archive =
             wal.last_index() > Some(position.index) || may_have_entries_after_damage;
-        position.may_member_wal_overshoot_requested_time = may_wal_extend_past_archive;
+        position.wal_may_overshoot = may_wal_extend_past_archive;
 
         // A WAL without later entries adds nothing. It is applied anyway, to reveal a timeline that
         // has diverged.
@@ -101,13 +101,10 @@ fn continue_with_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let highest_lost_revision = archive_state.highest_revision_lost_from_backup;
+    let highest_lost_revision = archive_state.max_lost_revision;
     let mut opened = archive_state.continued(wal_dir, options, progress)?;
 
-    if opened
-        .position_in_wal_archive()
-        .is_some_and(|archived| archived.may_member_wal_overshoot_requested_time)
-    {
+    if opened.position_in_wal_archive().is_some_and(|archived| archived.wal_may_overshoot) {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
@@ -116,7 +113,7 @@ fn continue_with_wal(
     if highest_lost_revision.is_some() && wal_covers_loss(&opened, options)? {
         downgrade_loss_to_warning(&mut opened);
     } else {
-        opened.highest_revision_lost_from_backup = highest_lost_revision;
+        opened.max_lost_revision = highest_lost_revision;
     }
     Ok(opened)
 }
@@ -143,7 +140,7 @@ fn wal_covers_loss(opened: &Opened, options: &Options) -> Result<bool, Error> {
     let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
     let last_chunk =
         newest_run.last_log_file(&contents, &options.unpacking).map_err(archive_error)?;
-    let index_in_last_dir_name = contents.raft_index_before_each_wal_dir.last().copied();
+    let index_in_last_dir_name = contents.wal_dir_starts.last().copied();
     let last_archived_index = last_chunk.map(|chunk| chunk.end.index).max(index_in_last_dir_name);
 
     let reached_revision = opened.known_current_revision();

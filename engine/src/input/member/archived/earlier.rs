@@ -87,10 +87,8 @@ pub(super) fn describe_earlier_timelines(
 
 /// Returns a phrase that tells the user how to open `run`.
 fn how_to_select_run(run: &WalArchiverRun, options: &Options) -> String {
-    let is_in_tar_or_zip = run
-        .path
-        .parent()
-        .is_some_and(|dir| options.unpacking.multi_file_backup_unpacked_from(dir).is_some());
+    let is_in_tar_or_zip =
+        run.path.parent().is_some_and(|dir| options.unpacking.cached_series(dir).is_some());
     if is_in_tar_or_zip {
         format!("choose the entry {}", run.path.file_name().unwrap_or_default().display())
     } else {

@@ -77,7 +77,7 @@ pub(in crate::input::member) fn open_point_in_time(
     position.archiver_runs = archiver_runs.into();
     if position.damage.is_some() {
         let first_lost_revision = position.revision.saturating_add(1);
-        opened.highest_revision_lost_from_backup = Some(highest_revision.max(first_lost_revision));
+        opened.max_lost_revision = Some(highest_revision.max(first_lost_revision));
     }
     path.clone_into(&mut opened.paths.path);
 

@@ -53,7 +53,7 @@ pub(crate) struct ArchivePosition {
     pub archiver_runs: Arc<[WalArchiverRun]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
     /// measured times.
-    pub may_member_wal_overshoot_requested_time: bool,
+    pub wal_may_overshoot: bool,
 }
 
 impl ArchivePosition {

@@ -40,7 +40,7 @@ impl ArchivedWal {
         let unpacking = &options.unpacking;
         let archive_error = |error| Error::from_archive_error(&run.path, error);
         let contents = run.contents(unpacking).map_err(archive_error)?;
-        let index_before_each_dir = &contents.raft_index_before_each_wal_dir;
+        let index_before_each_dir = &contents.wal_dir_starts;
 
         let last_base_index = contents.base_snapshots.last().map(|base| base.index);
         let mut last_archived_index =

@@ -182,7 +182,7 @@ impl BackupFacts {
     /// A backup whose db was read before is opened again, and only its last records are searched
     /// for later writes. Of the other backups, only those in our own compressed format can answer,
     /// from their index of live keys and without being unpacked.
-    pub fn has_writes_as_current_versions(
+    pub fn are_writes_live(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
         options: &Options,
@@ -194,7 +194,7 @@ impl BackupFacts {
         }
 
         let snapshot_with_key_index = self.open_compressed_snapshot(options)?;
-        snapshot_with_key_index.has_writes_as_current_versions(writes)
+        snapshot_with_key_index.are_writes_live(writes)
     }
 
     /// Whether the db has a record for each of the `writes`, and none of its last records

@@ -87,7 +87,7 @@ impl BackupFacts {
     /// The lowest revision at which the raft log of this backup can have begun, because an entry
     /// makes at most one revision. Within one log, this number never rises. More than 1 shows a
     /// restore.
-    pub fn min_revision_at_raft_log_start(&self) -> Option<i64> {
+    pub fn min_start_revision(&self) -> Option<i64> {
         let current_revision = self.revision?;
         let max_revisions_added_by_raft_log = self.index?;
         Some(current_revision.saturating_sub_unsigned(max_revisions_added_by_raft_log))
@@ -97,11 +97,11 @@ impl BackupFacts {
     /// `earlier_backups` are the backups that were taken before it.
     ///
     /// Each raft entry makes at most one revision. So a log began at no less than its revision
-    /// minus its index, which is `min_revision_at_raft_log_start`. A new cluster starts at 1, so a
+    /// minus its index, which is `min_start_revision`. A new cluster starts at 1, so a
     /// higher start shows that there was a restore at some time. It was a new one only if the start
     /// is clearly above that of every earlier backup of this cluster.
     pub fn shows_restore_since(&self, earlier_backups: &[&Self]) -> bool {
-        let Some(start_revision) = self.min_revision_at_raft_log_start() else { return false };
+        let Some(start_revision) = self.min_start_revision() else { return false };
         let may_have_started_empty = start_revision <= EMPTY_CLUSTER_REVISION;
         if may_have_started_empty {
             return false;
@@ -109,12 +109,11 @@ impl BackupFacts {
 
         let may_share_raft_log = |backup: &&Self| {
             let is_other_cluster = backup.is_same_cluster_as(self) == Some(false);
-            let has_later_log = backup.min_revision_at_raft_log_start() > self.revision;
+            let has_later_log = backup.min_start_revision() > self.revision;
             backup.revision.is_some() && !is_other_cluster && !has_later_log
         };
         let candidates = earlier_backups.iter().copied().filter(may_share_raft_log);
-        let with_latest_log_start =
-            candidates.max_by_key(|backup| backup.min_revision_at_raft_log_start());
+        let with_latest_log_start = candidates.max_by_key(|backup| backup.min_start_revision());
         let Some(earlier) = with_latest_log_start else { return true };
 
         earlier
@@ -128,7 +127,7 @@ impl BackupFacts {
     /// the old index. Without a restore, the start moves only by the entries that made no revision,
     /// which are taken to be fewer than half of all.
     fn max_start_revision(&self) -> Option<i64> {
-        let min_start = self.min_revision_at_raft_log_start()?;
+        let min_start = self.min_start_revision()?;
         let entry_count = self.index?;
         let max_without_revision = entry_count / 2;
         Some(min_start.saturating_add_unsigned(max_without_revision))

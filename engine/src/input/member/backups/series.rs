@@ -14,10 +14,10 @@ use crate::{
 pub(crate) enum SeriesGrouping {
     /// For a recovery, which must not miss a backup of its cluster: a common cluster id or member.
     /// If the ids are unknown, the same path pattern.
-    ClusterOrMemberIdElsePathPattern,
+    ForRecovery,
     /// For `prune`, which must not let one backup replace that of another cluster: a common cluster
     /// id. Without one, the same path pattern and members that do not contradict.
-    ClusterIdElsePathPatternAndMembers,
+    ForPruning,
     /// For a search through time: members that do not contradict.
     #[cfg(any(feature = "search", test))]
     Members,
@@ -41,7 +41,7 @@ pub(crate) fn group_into_series(
     grouping: SeriesGrouping,
 ) -> Vec<Vec<usize>> {
     // After a recovery, a backup without ids most likely continues the latest series.
-    let prefers_latest_series = grouping == SeriesGrouping::ClusterOrMemberIdElsePathPattern;
+    let prefers_latest_series = grouping == SeriesGrouping::ForRecovery;
 
     let mut all_series: Vec<Series> = Vec::new();
     for (position, backup) in backups.iter().enumerate() {
@@ -79,7 +79,7 @@ impl Series {
         let mut series_backups = self.positions.iter().map(|position| all_backups[*position]);
 
         match grouping {
-            SeriesGrouping::ClusterOrMemberIdElsePathPattern => {
+            SeriesGrouping::ForRecovery => {
                 for backup in series_backups.clone().rev() {
                     if let Some(is_same_cluster) = backup.is_same_cluster_as(candidate) {
                         return is_same_cluster;
@@ -89,7 +89,7 @@ impl Series {
                     .next_back()
                     .is_some_and(|last| last.path_pattern == candidate.path_pattern)
             }
-            SeriesGrouping::ClusterIdElsePathPatternAndMembers => {
+            SeriesGrouping::ForPruning => {
                 let Some(first) = series_backups.next() else { return false };
                 if first.cluster.is_some() && candidate.cluster.is_some() {
                     return first.cluster == candidate.cluster;
@@ -201,14 +201,8 @@ mod tests {
         ];
         let groups = |grouping| group_into_series(&Vec::from_iter(&backups), grouping);
 
-        assert_eq!(
-            groups(SeriesGrouping::ClusterOrMemberIdElsePathPattern),
-            [vec![0, 2], vec![1, 3]]
-        );
-        assert_eq!(
-            groups(SeriesGrouping::ClusterIdElsePathPatternAndMembers),
-            [vec![0, 3], vec![1], vec![2]]
-        );
+        assert_eq!(groups(SeriesGrouping::ForRecovery), [vec![0, 2], vec![1, 3]]);
+        assert_eq!(groups(SeriesGrouping::ForPruning), [vec![0, 3], vec![1], vec![2]]);
         assert_eq!(groups(SeriesGrouping::Members), [vec![0, 2, 3], vec![1]]);
     }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use permission::{Coverage, RolePermissions};
-pub(crate) use permit::{Asking, Stop};
+pub(crate) use permit::{CheckError, PermissionChecker};
 use prost::Message as _;
 
 use super::{error, error::Error, password, state::Records};

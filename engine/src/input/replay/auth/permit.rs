@@ -1,8 +1,8 @@
 //! Checks whether the user of a request has permission for it, as servers do when they apply the
 //! request.
 //!
-//! [`Asking`] has one function for each kind of request. A replay calls them for the entries of a
-//! log, and `serve` for the requests of clients.
+//! [`PermissionChecker`] has one function for each kind of request. A replay calls them for the
+//! entries of a log, and `serve` for the requests of clients.
 
 use std::collections::HashMap;
 
@@ -27,20 +27,20 @@ use crate::{
 
 /// The reason why a permission check did not pass: either the db is damaged or the request is
 /// refused.
-pub(crate) enum Stop {
+pub(crate) enum CheckError {
     Error(Error),
     Refused(Refusal),
 }
 
-impl From<Error> for Stop {
+impl From<Error> for CheckError {
     fn from(error: Error) -> Self {
-        Stop::Error(error)
+        CheckError::Error(error)
     }
 }
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for CheckError {
     fn from(refusal: Refusal) -> Self {
-        Stop::Refused(refusal)
+        CheckError::Refused(refusal)
     }
 }
 
@@ -62,11 +62,11 @@ impl Auth {
         }
         let anonymous = RequestHeader::default();
         let who = request.header.as_ref().unwrap_or(&anonymous);
-        let asking = Asking { line, reads, auth: self, keys, who };
+        let asking = PermissionChecker { line, reads, auth: self, keys, who };
         match asking.check_request(request) {
             Ok(()) => Ok(Ok(())),
-            Err(Stop::Refused(refusal)) => Ok(Err(refusal)),
-            Err(Stop::Error(error)) => Err(error),
+            Err(CheckError::Refused(refusal)) => Ok(Err(refusal)),
+            Err(CheckError::Error(error)) => Err(error),
         }
     }
 
@@ -191,7 +191,7 @@ impl Auth {
 /// Checks the permissions of the user of one request. Each method checks one kind of request, and
 /// does not execute it.
 #[derive(Clone, Copy)]
-pub(crate) struct Asking<'q> {
+pub(crate) struct PermissionChecker<'q> {
     /// The release line of the server.
     pub line: Line,
     /// Whether reads in a transaction are checked.
@@ -204,9 +204,9 @@ pub(crate) struct Asking<'q> {
     pub who: &'q RequestHeader,
 }
 
-impl Asking<'_> {
+impl PermissionChecker<'_> {
     /// Calls the check for the kind of `request`. All users may make the other kinds.
-    fn check_request(&self, request: &InternalRaftRequest) -> Result<(), Stop> {
+    fn check_request(&self, request: &InternalRaftRequest) -> Result<(), CheckError> {
         if needs_root_role(request) {
             self.administer()?;
         } else if let Some(range) = &request.range {
@@ -255,7 +255,7 @@ impl Asking<'_> {
     }
 
     /// Checks a put, including its lease and the read that `prev_kv` implies.
-    pub fn put(&self, put: &PutRequest) -> Result<(), Stop> {
+    pub fn put(&self, put: &PutRequest) -> Result<(), CheckError> {
         self.write(&put.key, &[])?;
         self.lease(put.lease)?;
         if put.prev_kv {
@@ -273,7 +273,7 @@ impl Asking<'_> {
     /// To attach a key to a lease, or to revoke the lease, a user needs write permission for all
     /// keys of the lease. Root does not need it, but up to 3.4.23 even root must have signed in
     /// since the last auth change.
-    pub fn lease(&self, lease: i64) -> Result<(), Stop> {
+    pub fn lease(&self, lease: i64) -> Result<(), CheckError> {
         let is_exempt = self.line >= Line::V3_5 && self.administer().is_ok();
         if lease == 0 || is_exempt {
             return Ok(());
@@ -287,7 +287,7 @@ impl Asking<'_> {
     }
 
     /// Checks all conditions and operations of a transaction, whichever branch would be selected.
-    pub fn txn(&self, txn: &TxnRequest) -> Result<(), Stop> {
+    pub fn txn(&self, txn: &TxnRequest) -> Result<(), CheckError> {
         // 3.4 checks nested transactions only since 3.4.42, and the files do not show which patch
         // release wrote them. Refusing fewer requests cannot lose an acknowledged write.
         let levels = if self.line > Line::V3_4 { usize::MAX } else { 1 };
@@ -305,7 +305,7 @@ impl Asking<'_> {
     }
 
     /// Checks one operation of a transaction. Nested transactions are checked separately.
-    fn op(&self, op: &RequestOp) -> Result<(), Stop> {
+    fn op(&self, op: &RequestOp) -> Result<(), CheckError> {
         match &op.request {
             Some(Request::Range(range)) => self.read(&range.key, &range.range_end)?,
             Some(Request::Put(put)) => self.put(put)?,

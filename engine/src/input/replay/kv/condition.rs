@@ -134,7 +134,7 @@ impl<'c> Condition<'c> {
 
     /// Whether the condition holds for a missing key. Conditions on the value are never met; all
     /// others are evaluated with zeros.
-    pub(crate) fn holds_for_nothing(&self) -> bool {
+    pub(crate) fn holds_for_missing_key(&self) -> bool {
         !matches!(self.operand, Operand::Value(_)) && self.holds_for(&KeyValueRef::default())
     }
 
@@ -191,7 +191,7 @@ mod tests {
     #[test]
     fn nothing_is_zeros_but_has_no_value() {
         let nothing =
-            |target, result| Condition::new(&compare(target, result, None)).holds_for_nothing();
+            |target, result| Condition::new(&compare(target, result, None)).holds_for_missing_key();
         assert!(nothing(2, 0) && !nothing(2, 1) && !nothing(3, 0) && !nothing(3, 3));
     }
 }

@@ -40,7 +40,7 @@ const CHECKS_BEFORE_INDEX: u64 = 1000;
 
 /// A new record for bucket `key`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct NewRecord {
     /// Its revision, and whether it is a deletion.
     pub key: RecordKey,
     /// The encoded `KeyValue`.
@@ -92,7 +92,7 @@ pub struct KeyValues<'a> {
     /// Keys that were deleted.
     deleted: HashSet<Vec<u8>>,
     /// The new records, in revision order.
-    written: Vec<Written>,
+    written: Vec<NewRecord>,
     /// How many more readable keys there are than in the db.
     key_count_change: i64,
     /// Total length of values that puts copied from existing keys. Unlike other values, these are
@@ -159,7 +159,7 @@ impl<'a> KeyValues<'a> {
     }
 
     /// The new records so far, in revision order.
-    pub(crate) fn new_records(&self) -> &[Written] {
+    pub(crate) fn new_records(&self) -> &[NewRecord] {
         &self.written
     }
 
@@ -196,7 +196,7 @@ impl<'a> KeyValues<'a> {
     }
 
     /// The new records, in revision order.
-    pub(crate) fn into_new_records(self) -> Vec<Written> {
+    pub(crate) fn into_new_records(self) -> Vec<NewRecord> {
         self.written
     }
 
@@ -300,9 +300,8 @@ impl<'a> KeyValues<'a> {
         }
         if let Some(key) = interval.single() {
             let found = self.get(key)?;
-            return Ok(
-                found.map_or_else(|| condition.holds_for_nothing(), |kv| condition.holds_for(&kv))
-            );
+            return Ok(found
+                .map_or_else(|| condition.holds_for_missing_key(), |kv| condition.holds_for(&kv)));
         }
 
         // Checking each key a few times is cheaper than building the index.
@@ -318,7 +317,7 @@ impl<'a> KeyValues<'a> {
             Some(extremes) => extremes.all(interval, condition),
             None => self.check_each_key(interval, condition)?,
         };
-        Ok(holds.unwrap_or_else(|| condition.holds_for_nothing()))
+        Ok(holds.unwrap_or_else(|| condition.holds_for_missing_key()))
     }
 
     /// Evaluates `condition` for the keys in `interval` one by one, until it fails. Returns `None`

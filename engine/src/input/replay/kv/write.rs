@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::{
-    Interval, KeyValues, Written,
+    Interval, KeyValues, NewRecord,
     condition::{Bytes, Fields},
 };
 use crate::{
@@ -121,7 +121,7 @@ impl<'k, 'a> Write<'k, 'a> {
         let revision = Revision { main: self.main, sub: self.sub };
         self.sub += 1;
         self.keys.revision = self.main;
-        self.keys.written.push(Written {
+        self.keys.written.push(NewRecord {
             key: RecordKey { revision, tombstone },
             value: record.encode_to_vec(),
         });

@@ -36,7 +36,7 @@ use crate::{
         requestpb::{InternalRaftRequest, KeyWrite},
         txnpb::{Request, TxnRequest},
         wire::KeyValueRef,
-        writes::demanded,
+        writes::compared_mod_revision,
     },
     formats::wal::{Log, LoggedEntry},
     keyspace::mvcc::{
@@ -124,8 +124,9 @@ pub fn find_wal_writes_missing_from_db(
 fn keys_meant_to_be_overwritten(entries: &[LoggedEntry<'_>]) -> HashSet<Vec<u8>> {
     let mut keys = HashSet::new();
     for request in entries.iter().filter_map(LoggedEntry::request) {
-        let updates =
-            request.operations().filter(|it| !request.has_branches() || it.demands() > Some(0));
+        let updates = request
+            .operations()
+            .filter(|it| !request.has_branches() || it.required_mod_revision() > Some(0));
         keys.extend(updates.filter_map(|operation| match operation.change {
             KeyWrite::Put(put) => Some(put.key.clone()),
             KeyWrite::Delete(_) => None,
@@ -183,7 +184,7 @@ pub struct CorrectRecord {
 
 /// Finds the correct content of the records that differ from `log`. A record is left out unless the
 /// log shows exactly which put created it.
-pub fn right_values(
+pub fn correct_records(
     store: &Store<'_>,
     log: &Log<'_>,
     applied_to: u64,
@@ -240,7 +241,8 @@ fn possible_puts(
     let holds = |compare: &Compare| {
         let compares_revision = matches!(compare.target_union, Some(TargetUnion::ModRevision(_)));
         Some(
-            demanded(compare).filter(|_| compares_revision && compare.key == key)? == mod_revision?,
+            compared_mod_revision(compare).filter(|_| compares_revision && compare.key == key)?
+                == mod_revision?,
         )
     };
     let flat = request.txn.as_ref().filter(|txn| txn.count() == 1).map(TxnRequest::outermost);

@@ -91,7 +91,7 @@ impl Write {
                 end: delete.range_end.as_slice().into(),
             },
         };
-        Self { kind, demands: operation.demands(), is_conditional, user }
+        Self { kind, demands: operation.required_mod_revision(), is_conditional, user }
     }
 
     /// Whether this write can have produced `record`.

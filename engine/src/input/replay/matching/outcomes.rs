@@ -169,7 +169,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         if let (Some(KeyWrite::Put(put)), None) = (writes.next(), writes.next())
             && self.record_before(&put.key)? == Some(None)
         {
-            let read = request.operations().find_map(|it| it.demands());
+            let read = request.operations().find_map(|it| it.required_mod_revision());
             self.refused.push(RefusedPut { index: entry.index, key: put.key.clone(), read });
         }
 
@@ -349,7 +349,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
                     };
                     absent.extend(kv.is_none().then(|| key_digest(&compare.key)));
                     succeeds &= kv.map_or_else(
-                        || condition.holds_for_nothing(),
+                        || condition.holds_for_missing_key(),
                         |kv| condition.holds_for(&kv),
                     );
                 }

@@ -9,7 +9,7 @@ use crate::{
     input::replay::{
         Error, Records,
         image::{DbContentChanges, compaction_meta_record, patch_with},
-        kv::Written,
+        kv::NewRecord,
     },
     keyspace::mvcc::KeySpace,
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, json, meta},
@@ -61,7 +61,7 @@ fn bump_changes(db: &Db<'_>, main: i64) -> Result<DbContentChanges, Error> {
     }
     // The record is empty, like etcdutl's.
     let key = RecordKey { revision: Revision { main, sub: 0 }, tombstone: false };
-    let written = vec![Written { key, value: Vec::new() }];
+    let written = vec![NewRecord { key, value: Vec::new() }];
     Ok(DbContentChanges {
         meta: vec![compaction_meta_record(main)],
         buckets: Vec::new(),

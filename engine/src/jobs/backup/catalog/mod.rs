@@ -1,5 +1,5 @@
-//! What `list`, `verify` and `prune` know about a folder of backups: `survey` accounts for each file, and `describe` reads the
-//! facts of the backups.
+//! What `list`, `verify` and `prune` know about a folder of backups: `survey` accounts for each
+//! file, and `describe` reads the facts of the backups.
 
 mod bombs;
 mod describe;

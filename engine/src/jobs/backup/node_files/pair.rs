@@ -28,7 +28,7 @@ use crate::{
             verify::NODE_FILES_CHECK,
         },
         reading::{input::archive_error_at, json},
-        writing::{OutputKind, file_target, new_object, write_small},
+        writing::{OutputKind, check_new_object, file_target, write_small},
     },
     keyspace::snapshot::{Digest, Verification},
 };
@@ -245,7 +245,7 @@ impl NodeFiles {
                 out.write_all(&packed::pack(self, packing.creation_time_or_now())?)
             })
             .map_err(archive_error_at(path))?;
-        match new_object(path, &reading.unpacking)? {
+        match check_new_object(path, &reading.unpacking)? {
             Some(stores) => {
                 let mut upload = stores.create(path).map_err(archive_error_at(path))?;
                 upload

@@ -201,8 +201,7 @@ impl InputVerifier<'_> {
     /// Returns the error of the first extra file in the data dir that may hold data and cannot be
     /// read.
     fn first_read_error(&self) -> Result<Option<IoError>, Error> {
-        let files =
-            self.input.list_extra_files_in_data_dir(self.progress).map_err(member::Error::from)?;
+        let files = self.input.extra_files(self.progress).map_err(member::Error::from)?;
 
         for file in files.iter().filter(|file| file.may_hold_data()) {
             if let Some(message) = file.read_error() {

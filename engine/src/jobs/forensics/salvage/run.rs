@@ -34,7 +34,7 @@ use crate::{
             ApplicableWal, MemberWal, PlannedSalvage, SalvageContext, WalMismatch, WalRepair,
         },
         recovery::restore::{ClusterStartupAdvisor, KnownInputFacts, separate_wal_dir_warning},
-        writing::{Flaw, Replacement, Standing, file_or_object, restore_error},
+        writing::{Flaw, Replacement, Standing, restore_error, write_file_or_object},
     },
     keyspace::schema::Store,
     recovery::diagnose::AGAINST_WAL,
@@ -89,7 +89,7 @@ pub fn salvage(
             progress,
         )
     };
-    file_or_object((path, out), &options.unpacking, progress, write, |salvaged| {
+    write_file_or_object((path, out), &options.unpacking, progress, write, |salvaged| {
         (&mut salvaged.output, Some(&mut salvaged.planned))
     })
 }
@@ -112,7 +112,7 @@ fn salvage_locally(
         unpacking: options.unpacking.tolerating_damage(),
         ..member::Options::new(options.access)
     };
-    Input::open_and_run_without_retry(path, &db_only, progress, |input| {
+    Input::open_and_run_once(path, &db_only, progress, |input| {
         SalvageJob { input, destination, options, progress }.run(&target)
     })
 }

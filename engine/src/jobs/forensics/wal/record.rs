@@ -8,7 +8,7 @@ use crate::{
     base::{ids::MemberId, time::Time},
     formats::pb::entry::Decoded,
     formats::wal::{self, At, Payload, SegmentName},
-    input::clock::{Bounds, Processes, Signed},
+    input::clock::{Bounds, EntryProposer, Processes},
 };
 
 /// Valid names for [`Options::types`]: types of records, and of requests in entries.
@@ -217,7 +217,7 @@ impl Record {
                 if let Some(prefix) = &options.key_prefix {
                     matches_prefix = request::touches_prefix(&decoded, prefix);
                 }
-                process = Signed::of(&decoded).id.and_then(|id| processes.of(id));
+                process = EntryProposer::of(&decoded).id.and_then(|id| processes.of(id));
                 let described = request::describe(&decoded, options);
                 (index, term) = (Some(entry.index()), Some(entry.term()));
                 kind = Some(described.kind);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{At, Wanted, choose};
+use super::{At, RevisionChoice, choose};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error, Hint},
@@ -34,7 +34,7 @@ pub fn select(
     moment: Moment,
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
-    select_as(path, reading, (moment, Wanted::Certain), progress)
+    select_as(path, reading, (moment, RevisionChoice::Certain), progress)
 }
 
 /// Works like [`select`], for a job that also reads compacted revisions from the WAL. A time may
@@ -114,13 +114,11 @@ fn compacted_revision_at(
 ) -> Result<Option<At>, Error> {
     let space = input.key_space(progress)?;
     let wal_history = WalHistory::read(input, &space, &|_| false, progress)?;
-    let Some(possible) =
-        wal_history.newest_revision_possibly_written_by(time).filter(|revision| *revision > 0)
+    let Some(possible) = wal_history.newest_possibly_written(time).filter(|revision| *revision > 0)
     else {
         return Ok(None);
     };
-    let certain =
-        wal_history.newest_revision_certainly_written_by(time).map(|certain| certain.min(possible));
+    let certain = wal_history.newest_certainly_written(time).map(|certain| certain.min(possible));
     let Some(revision) = (if is_before { certain } else { Some(possible) }) else {
         return Ok(None);
     };
@@ -143,12 +141,14 @@ fn compacted_revision_at(
 pub(crate) fn select_as(
     path: &Path,
     reading: &Options,
-    (moment, before): (Moment, Wanted),
+    (moment, before): (Moment, RevisionChoice),
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
     let mut selected = match moment {
         Moment::Revision(revision) => select_revision(path, reading, revision, progress),
-        Moment::At(time) => select_time(path, reading, moment, (time, Wanted::Possible), progress),
+        Moment::At(time) => {
+            select_time(path, reading, moment, (time, RevisionChoice::Possible), progress)
+        }
         Moment::Before(time) => select_time(path, reading, moment, (time, before), progress),
     }?;
     selected.reading.job.selected_moment = selected.reading.moment;
@@ -161,7 +161,7 @@ fn select_time(
     path: &Path,
     reading: &Options,
     moment: Moment,
-    (time, wanted): (Time, Wanted),
+    (time, wanted): (Time, RevisionChoice),
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
     let with_moment = |moment| Options { moment: Some(moment), ..reading.clone() };
@@ -194,20 +194,17 @@ fn select_time(
 fn choose_unless_measured(
     input: &Input,
     time: Time,
-    wanted: Wanted,
+    wanted: RevisionChoice,
     progress: &dyn Progress,
 ) -> Result<Option<At>, Error> {
     let Some(archived) = input.position_in_wal_archive() else {
         return choose(input, time, wanted, progress).map(Some);
     };
     match (
-        archived
-            .may_member_wal_overshoot_requested_time
-            .then(|| choose(input, time, wanted, progress))
-            .transpose(),
+        archived.wal_may_overshoot.then(|| choose(input, time, wanted, progress)).transpose(),
         wanted,
     ) {
-        (chosen, Wanted::Possible) => chosen,
+        (chosen, RevisionChoice::Possible) => chosen,
         // The end of the archive is certainly early enough, whatever the WAL has compacted.
         (Err(error), _) if matches!(error.cause(), Cause::Option(_)) => Ok(None),
         (chosen, _) => Ok(chosen?.filter(|at| at.certain > Some(archived.revision))),

@@ -81,8 +81,7 @@ impl Since {
             return by_db;
         }
 
-        let last_earlier =
-            past.newest_revision_certainly_written_by(time.minus(Duration::from_nanos(1)));
+        let last_earlier = past.newest_certainly_written(time.minus(Duration::from_nanos(1)));
         let first = by_db.first.max(last_earlier.unwrap_or_default().saturating_add(1));
 
         let wal_begins_earlier = period.written.not_after.is_some_and(|bound| bound.time < time);
@@ -107,7 +106,7 @@ impl Since {
     }
 
     /// Returns the filter for the changes to list, from `time` up to `last_revision` and `until`.
-    pub fn listed(
+    pub fn change_filter(
         &self,
         time: Option<Time>,
         last_revision: i64,
@@ -117,7 +116,7 @@ impl Since {
     }
 
     /// Removes the `Since` from an answer, and adds its findings to the answer's state.
-    pub fn noted<T>(answered: Answered<(T, Self)>) -> Answered<T> {
+    pub fn add_to_state<T>(answered: Answered<(T, Self)>) -> Answered<T> {
         let Answered { answer: (answer, since), committed, mut state } = answered;
         state.add_findings(Topic::Data, since.findings);
         Answered { answer, committed, state }
@@ -127,7 +126,7 @@ impl Since {
 /// Returns the newest revision that was certainly written before `time`.
 fn newest_revision_before(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
     let from_file_names = input
-        .revision_times_from_file_names
+        .file_name_times
         .iter()
         .filter(|file| file.written_by < time)
         .map(|file| file.revision);

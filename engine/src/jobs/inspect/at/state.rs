@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::{Wanted, choose};
+use super::{RevisionChoice, choose};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
@@ -32,10 +32,10 @@ impl Input {
         let revision = match reading.moment {
             Some(Moment::Revision(revision)) => revision,
             Some(Moment::At(time)) if !self.is_continuous_archive() => {
-                choose(self, time, Wanted::Possible, progress)?.revision
+                choose(self, time, RevisionChoice::Possible, progress)?.revision
             }
             Some(Moment::Before(time)) if !self.is_continuous_archive() => {
-                choose(self, time, Wanted::Certain, progress)?.revision
+                choose(self, time, RevisionChoice::Certain, progress)?.revision
             }
             _ => 0,
         };

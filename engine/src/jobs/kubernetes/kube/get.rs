@@ -26,7 +26,7 @@ use crate::{
     jobs::{
         Answered, Sink,
         at::Reach,
-        kubernetes::kube_history::add_deleted,
+        kubernetes::kube_history::add_deleted_resource,
         kubernetes::kube_read::{self, configuration},
         kubernetes::kube_store::{Layout, Run, Store, ask_checked_past_store, ask_past_store},
         reading::sink::sink_error,
@@ -34,7 +34,10 @@ use crate::{
     kubernetes::kube::{
         DEFINED_RESOURCE, Fields, Object, ObjectKey,
         encryption::Configuration,
-        view::{self, Asked, FieldSelector, Format, LabelSelector, Printer, Resource, Resources},
+        view::{
+            self, FieldSelector, Format, LabelSelector, Printer, Resource, ResourceRequest,
+            Resources,
+        },
     },
 };
 
@@ -194,7 +197,7 @@ pub(in crate::jobs) fn view_error(error: view::Error) -> Error {
 type KeyPair<'v> = (&'v [u8], ObjectKey<'v>);
 
 /// The keys of each resource, by group and plural.
-pub(in crate::jobs) type Places<'v> = BTreeMap<(&'v str, &'v str), Vec<KeyPair<'v>>>;
+pub(in crate::jobs) type KeysByResource<'v> = BTreeMap<(&'v str, &'v str), Vec<KeyPair<'v>>>;
 
 /// The runs of keys of each resource, by group and plural.
 type RunsByResource<'v> = BTreeMap<(&'v str, &'v str), Vec<Run<'v>>>;
@@ -213,10 +216,10 @@ fn runs_by_resource<'v>(layout: &Layout<'v>) -> RunsByResource<'v> {
 /// Groups consecutive `objects` of the same resource under the request for that resource. Each
 /// object gets a run of its own, so that their order is kept.
 fn runs_in_order<'a, 'v>(
-    requests: &'a [Asked],
+    requests: &'a [ResourceRequest],
     objects: &'v [KeyPair<'v>],
     layout: &Layout<'_>,
-) -> Vec<(&'a Asked, Vec<Run<'v>>)> {
+) -> Vec<(&'a ResourceRequest, Vec<Run<'v>>)> {
     let types = requests.iter().filter(|request| request.name.is_none() && !request.is_second_view);
     let requests: BTreeMap<(&str, &str), _> = types
         .map(|request| ((&*request.resource.group, &*request.resource.plural), request))
@@ -236,7 +239,7 @@ fn runs_in_order<'a, 'v>(
 }
 
 /// Returns the keys that [`resources`] needs: all definitions, and one key of each other resource.
-fn first_keys<'v>(runs: &RunsByResource<'v>) -> Places<'v> {
+fn first_keys<'v>(runs: &RunsByResource<'v>) -> KeysByResource<'v> {
     let keys = runs.iter().map(|((group, resource), runs)| {
         let objects = runs.iter().copied().flat_map(Run::objects);
         let limit = if *resource == "customresourcedefinitions" { usize::MAX } else { 1 };
@@ -274,9 +277,10 @@ impl Query<'_> {
         let is_past =
             self.options.past && ![0, view.revision()].contains(&self.options.objects.revision);
         if is_past {
-            add_deleted(&self.options.arguments, &mut resources);
+            add_deleted_resource(&self.options.arguments, &mut resources);
         }
-        let requests = Asked::parse(&self.options.arguments, &resources).map_err(view_error)?;
+        let requests =
+            ResourceRequest::parse(&self.options.arguments, &resources).map_err(view_error)?;
 
         // Find the keys for each request.
         let past = is_past.then(|| self.past_objects(store, &requests)).transpose()?;
@@ -387,7 +391,7 @@ impl Query<'_> {
 
     /// Returns the keys of the requested objects, before namespace and selectors are applied. With
     /// a name, there is a run for each object that has it.
-    fn keys<'v>(&self, request: &Asked, runs: &RunsByResource<'v>) -> Vec<Run<'v>> {
+    fn keys<'v>(&self, request: &ResourceRequest, runs: &RunsByResource<'v>) -> Vec<Run<'v>> {
         let resource = (request.resource.group.as_ref(), request.resource.plural.as_ref());
         let runs = runs.get(&resource).map(Vec::as_slice).unwrap_or_default();
         let Some(name) = &request.name else { return runs.to_vec() };
@@ -404,7 +408,7 @@ impl Query<'_> {
     }
 
     /// Returns whether an object is in the requested namespace.
-    fn is_in_namespace(&self, request: &Asked, key: &ObjectKey<'_>) -> bool {
+    fn is_in_namespace(&self, request: &ResourceRequest, key: &ObjectKey<'_>) -> bool {
         let namespace = self.options.namespace.as_deref().filter(|_| request.resource.namespaced);
         namespace.is_none_or(|namespace| namespace == key.namespace)
     }
@@ -426,7 +430,7 @@ pub(in crate::jobs) fn known_resources(
 /// Returns the built-in resources, those that the definitions at `places` define, and those that
 /// have objects but no definition. `read` decodes an object, or only some of its fields.
 pub(in crate::jobs) fn resources<'v>(
-    places: &Places<'v>,
+    places: &KeysByResource<'v>,
     read: impl Fn(&KeyPair<'v>, Option<&Fields>) -> Result<Option<Object>, Error>,
 ) -> Result<Resources, Error> {
     let mut custom = Vec::new();

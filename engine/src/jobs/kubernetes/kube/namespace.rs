@@ -14,7 +14,9 @@ use crate::{
         kubernetes::kube_read::{self, Stored},
         kubernetes::kube_store::Store,
     },
-    kubernetes::kube::{Object, ObjectKey, encryption::Configuration, view::Asked, with_group},
+    kubernetes::kube::{
+        Object, ObjectKey, encryption::Configuration, view::ResourceRequest, with_group,
+    },
 };
 
 /// What is left out of the output for `kubectl apply`, and what its objects need from the cluster.
@@ -92,7 +94,7 @@ pub(super) struct Scope<'s> {
     /// `None` for the whole cluster.
     pub(super) namespace: Option<&'s str>,
     /// The requests, of which some may name a type or an object beside `all`.
-    pub(super) requests: &'s [Asked],
+    pub(super) requests: &'s [ResourceRequest],
     /// Whether an object matches the selectors.
     pub(super) matches: &'s (dyn Fn(&Object) -> bool + Sync),
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     jobs::kubernetes::kube_wanted::names,
-    kubernetes::kube::{Object, ObjectKey, view::Asked},
+    kubernetes::kube::{Object, ObjectKey, view::ResourceRequest},
 };
 
 /// How explicitly an object was requested.
@@ -17,7 +17,7 @@ pub(in crate::jobs) enum Explicitness {
 }
 
 impl Explicitness {
-    pub(in crate::jobs) fn of(request: &Asked) -> Self {
+    pub(in crate::jobs) fn of(request: &ResourceRequest) -> Self {
         match request.name {
             Some(_) => Self::Name,
             None if request.is_implied => Self::All,
@@ -26,7 +26,7 @@ impl Explicitness {
     }
 
     /// Returns how explicit the most explicit of the requests that include `key` is.
-    pub(in crate::jobs) fn for_key(requests: &[Asked], key: &ObjectKey<'_>) -> Self {
+    pub(in crate::jobs) fn for_key(requests: &[ResourceRequest], key: &ObjectKey<'_>) -> Self {
         let explicit = requests.iter().filter(|request| !request.is_implied && names(request, key));
         explicit.map(Self::of).max().unwrap_or(Self::All)
     }

@@ -254,6 +254,6 @@ pub fn deleted<T: Send, S: Sink<T>>(
             let list = |store: &Store<'_>, sources: Sources<'_>| list(store, sources, None);
             wal_only::ask_wal(path, (options, &reading), error, progress, list)
         }
-        answered => answered.map(Since::noted),
+        answered => answered.map(Since::add_to_state),
     }
 }

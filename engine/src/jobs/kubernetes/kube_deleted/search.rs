@@ -228,7 +228,7 @@ impl<'i> Search<'i> {
     ) -> Result<(), Error> {
         let carver = Carver::new(self.input.carvable_bytes(), Limits::default(), self.progress);
         let (mut failure, last_revision) = (None, self.view.revision());
-        let carved = carver.map_err(carve::named)?.run(self.progress, &mut |record| {
+        let carved = carver.map_err(carve::to_job_error)?.run(self.progress, &mut |record| {
             let (revision, key) = (record.revision.revision.main, record.key.as_slice());
             let is_sound = record.complete && record.certainty != Certainty::Low;
             // A record conflicts if the database has another one at the same revision. It then
@@ -250,7 +250,7 @@ impl<'i> Search<'i> {
             }
             failure.is_none()
         });
-        carved.map_err(carve::named)?;
+        carved.map_err(carve::to_job_error)?;
         failure.map_or(Ok(()), |error| Err(error.into()))
     }
 

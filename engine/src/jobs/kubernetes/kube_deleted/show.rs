@@ -15,7 +15,7 @@ use crate::{
     jobs::{
         Sink,
         kubernetes::kube::{
-            Caveats, Claim, Explicitness, Omission, Places, decode, read_object, resources,
+            Caveats, Claim, Explicitness, KeysByResource, Omission, decode, read_object, resources,
             view_error,
         },
         kubernetes::kube_read::{BATCH, Stored},
@@ -24,7 +24,7 @@ use crate::{
     },
     kubernetes::kube::{
         Fields, Object, ObjectKey,
-        view::{Asked, Resources},
+        view::{ResourceRequest, Resources},
         with_group,
     },
 };
@@ -72,7 +72,8 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         first_revision,
         resources: requestable_resources(search, &items)?,
     };
-    let requests = Asked::parse(&options.arguments, &presenter.resources).map_err(view_error)?;
+    let requests =
+        ResourceRequest::parse(&options.arguments, &presenter.resources).map_err(view_error)?;
     let mut chosen: Vec<Item<'_, '_>> = items
         .into_iter()
         .filter(|item| options.includes(item.key, &requests) && presenter.is_recent(&item.life))
@@ -142,7 +143,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
 
 /// Returns the resources that can be requested, including those whose definitions were deleted.
 fn requestable_resources(search: &Search<'_>, items: &[Item<'_, '_>]) -> Result<Resources, Error> {
-    let mut places = Places::new();
+    let mut places = KeysByResource::new();
     for (etcd_key, key) in search.layout.objects().filter(|(_, key)| key.is_definition()) {
         places.entry((key.group, key.resource)).or_default().push((etcd_key, key));
     }
@@ -178,8 +179,8 @@ impl Options {
     }
 
     /// Returns whether the requests and the namespace select an object.
-    fn includes(&self, key: ObjectKey<'_>, requests: &[Asked]) -> bool {
-        let is_requested = |request: &Asked| names(request, &key);
+    fn includes(&self, key: ObjectKey<'_>, requests: &[ResourceRequest]) -> bool {
+        let is_requested = |request: &ResourceRequest| names(request, &key);
         let is_in_namespace = |namespace: &str| match key.namespace {
             // Without a type, the namespace itself is the only cluster-scoped object to return.
             "" => self.names_type() || key.belongs_to(namespace),
@@ -210,7 +211,7 @@ fn keep_newest(chosen: &mut Vec<Item<'_, '_>>) {
 fn leave_out_existing(
     search: &Search<'_>,
     objects: &Objects<'_>,
-    requests: &[Asked],
+    requests: &[ResourceRequest],
     chosen: &mut Vec<Item<'_, '_>>,
 ) -> Result<u64, Error> {
     let is_named = |key: ObjectKey<'_>| {
@@ -240,7 +241,7 @@ fn has_definitions(chosen: &[Item<'_, '_>]) -> bool {
 fn missing(
     search: &Search<'_>,
     options: &Options,
-    requests: &[Asked],
+    requests: &[ResourceRequest],
     chosen: &[Item<'_, '_>],
 ) -> Vec<Missing> {
     let mut missing = Vec::new();

@@ -14,7 +14,7 @@ use crate::{
         forensics::wal::{empty_input, unusable_db},
         kubernetes::kube_store::{Layout, Store, with_store},
     },
-    kubernetes::kube::Held,
+    kubernetes::kube::KeyContent,
 };
 
 /// The part of the finding about an unusable db that says what it means for this job.
@@ -59,7 +59,7 @@ pub(super) fn with_sources<T>(
     let values = map_of(deleted.map(|it| (it.key, it.value.unwrap_or_default())));
     let keys = Vec::from_iter(values.keys().copied());
     let layout = Layout::survey(&keys, options.objects.prefix.as_deref(), &|keys| {
-        Ok(keys.iter().map(|key| Held::of(key, values[key])).collect())
+        Ok(keys.iter().map(|key| KeyContent::of(key, values[key])).collect())
     })?;
     question(Sources { wal, layout: &layout, has_db: false })
 }

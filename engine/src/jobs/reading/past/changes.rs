@@ -23,7 +23,7 @@ pub(crate) struct WalChangeDetails<'a> {
         not(feature = "kube"),
         expect(dead_code, reason = "only audit events need one time")
     )]
-    pub position_among_same_time_entries: u64,
+    pub same_time_position: u64,
     /// [`Outcome::Unknown`] if the change may not have happened; otherwise the outcome of its
     /// request.
     pub request_outcome: Outcome,
@@ -33,7 +33,7 @@ pub(crate) struct WalChangeDetails<'a> {
     /// Whether the end of a lease deleted the key.
     pub revokes_lease: bool,
     /// The `mod_revision` that the request required of the key.
-    pub mod_revision_required_by_txn: Option<i64>,
+    pub required_mod_revision: Option<i64>,
     /// See [`FromWal::branch`](crate::jobs::FromWal::branch).
     pub txn_branch: Option<Branch>,
     /// See [`FromWal::nested_transaction`](crate::jobs::FromWal::nested_transaction).
@@ -212,7 +212,7 @@ impl<'a> WalHistory<'a> {
 
             // A client can compare with any number, even one that the store had not reached.
             let is_plausible = |revision: &i64| *revision < db_revision;
-            if let Some(seen_revision) = details.mod_revision_required_by_txn.filter(is_plausible) {
+            if let Some(seen_revision) = details.required_mod_revision.filter(is_plausible) {
                 highest_earlier_revision = highest_earlier_revision.max(seen_revision);
             }
 

@@ -91,7 +91,7 @@ struct ChangeCollector<'a> {
     last_index: Option<u64>,
     /// The earliest time at which the last entry can have been written.
     last_entry_time: Option<Time>,
-    position_among_same_time_entries: u64,
+    same_time_position: u64,
     last_known_revision: i64,
     /// The position of the first change that no request with a known revision follows yet.
     first_unbounded_change: usize,
@@ -137,9 +137,9 @@ impl<'a> ChangeCollector<'a> {
 
         let time = request.write_time_bounds.not_before.map(|bound| bound.time);
         if time == self.last_entry_time {
-            self.position_among_same_time_entries += 1;
+            self.same_time_position += 1;
         } else {
-            self.position_among_same_time_entries = 0;
+            self.same_time_position = 0;
         }
         self.last_entry_time = time;
     }
@@ -196,12 +196,12 @@ impl<'a> ChangeCollector<'a> {
         WalChangeDetails {
             index: request.index,
             write_time: request.write_time_bounds,
-            position_among_same_time_entries: self.position_among_same_time_entries,
+            same_time_position: self.same_time_position,
             request_outcome: outcome,
             user: request.user,
             revokes_lease: write.kind == WriteKind::RevokeLease,
             is_conditional: request.is_conditional,
-            mod_revision_required_by_txn: write.required_mod_revision,
+            required_mod_revision: write.required_mod_revision,
             txn_branch: branch_if_undecided,
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
             exclusive_min_revision: request
@@ -229,7 +229,7 @@ impl<'a> ChangeCollector<'a> {
             }
             WriteKind::DeleteRange | WriteKind::RevokeLease => {
                 // A comparison is about one key, and says nothing about the other keys.
-                let details = WalChangeDetails { mod_revision_required_by_txn: None, ..details };
+                let details = WalChangeDetails { required_mod_revision: None, ..details };
                 for removed in &write.removed {
                     self.add_deletion(removed.key, revision_with_sub(removed.sub), details);
                 }

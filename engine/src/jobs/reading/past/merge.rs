@@ -19,12 +19,12 @@ pub(crate) struct MergedChange<'p, 'a> {
 
 impl<'p, 'a> MergedChange<'p, 'a> {
     /// What the WAL shows, if the db lacks the change.
-    pub(crate) fn wal_details_if_not_in_db(&self) -> Option<&'p WalChangeDetails<'a>> {
+    pub(crate) fn wal_only_details(&self) -> Option<&'p WalChangeDetails<'a>> {
         if self.is_in_db { None } else { self.wal_details }
     }
 
     pub(crate) fn certainly_took_effect(&self) -> bool {
-        self.wal_details_if_not_in_db().is_none_or(WalChangeDetails::certainly_took_effect)
+        self.wal_only_details().is_none_or(WalChangeDetails::certainly_took_effect)
     }
 
     /// Returns when the change was written. If both the db and the WAL have it, their bounds are
@@ -33,7 +33,7 @@ impl<'p, 'a> MergedChange<'p, 'a> {
         &self,
         db_bounds_of_revision: impl FnOnce(i64) -> Bounds,
     ) -> Bounds {
-        if let Some(wal_details) = self.wal_details_if_not_in_db() {
+        if let Some(wal_details) = self.wal_only_details() {
             return wal_details.write_time;
         }
 

@@ -13,6 +13,4 @@ mod value;
 pub(crate) use changes::{WalChangeDetails, WalHistory, is_before_range_end, last_requested_index};
 pub(crate) use merge::{ChangeMerger, MergedChange};
 pub use period::WalPeriod;
-pub(crate) use period::{
-    ChangeFilter, SearchedRevisions, TimeCutoff, nearest_revision_readable_from_db,
-};
+pub(crate) use period::{ChangeFilter, SearchedRevisions, TimeCutoff, nearest_db_revision};

@@ -65,7 +65,7 @@ impl SearchedRevisions {
 ///
 /// # Errors
 /// If the revision is compacted or in the future.
-pub(crate) fn nearest_revision_readable_from_db(
+pub(crate) fn nearest_db_revision(
     input: &Input,
     key_space: &KeySpace<'_>,
     revision: i64,
@@ -146,7 +146,7 @@ impl TimeCutoff {
     /// Whether `change` is early enough. A record of the db is judged by its revision, and any
     /// other change by the time of its WAL entry.
     fn includes(&self, change: &MergedChange<'_, '_>) -> bool {
-        let Some(wal_details) = change.wal_details_if_not_in_db() else {
+        let Some(wal_details) = change.wal_only_details() else {
             return change.record.key.revision.main <= self.max_db_revision;
         };
 
@@ -165,7 +165,7 @@ impl ChangeFilter {
 
     fn may_be_in_revision_range(&self, change: &MergedChange<'_, '_>) -> bool {
         let revision = change.record.key.revision.main;
-        let wal_details = change.wal_details_if_not_in_db();
+        let wal_details = change.wal_only_details();
         let lowest = wal_details.map_or(revision, WalChangeDetails::lowest_possible_revision);
         let highest = wal_details.map_or(revision, WalChangeDetails::highest_possible_revision);
 
@@ -188,7 +188,7 @@ impl ChangeFilter {
 
 impl WalHistory<'_> {
     /// Returns the newest revision that was certainly written by `time`.
-    pub(crate) fn newest_revision_certainly_written_by(&self, time: Time) -> Option<i64> {
+    pub(crate) fn newest_certainly_written(&self, time: Time) -> Option<i64> {
         let is_earlier =
             |written: Bounds| written.not_after.is_some_and(|latest| latest.time <= time);
         let last_earlier =
@@ -198,7 +198,7 @@ impl WalHistory<'_> {
 
     /// Returns the newest revision that may have been written by `time`, or `None` if this is true
     /// for all revisions.
-    pub(crate) fn newest_revision_possibly_written_by(&self, time: Time) -> Option<i64> {
+    pub(crate) fn newest_possibly_written(&self, time: Time) -> Option<i64> {
         let is_later =
             |written: Bounds| written.not_before.is_some_and(|earliest| earliest.time > time);
         let first_later = self.revision_times.iter().find(|proven| is_later(proven.write_time))?;

@@ -51,7 +51,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
     let has_separate_wal_dir = reading.wal_dir.is_some();
     let opened = match member::open(path, &reading, progress) {
         Err(member::Error::Digest { .. }) if has_separate_wal_dir => {
-            let without_wal = reading.with_only_file_access_options();
+            let without_wal = reading.file_access_only();
             member::open(path, &without_wal, progress)
         }
         result => result,

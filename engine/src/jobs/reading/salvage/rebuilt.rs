@@ -20,7 +20,7 @@ pub(super) fn rebuild_from_complete_wal(
         from_wal: true,
         wal_dir: reading.wal_dir.clone(),
         commit: reading.commit,
-        ..reading.with_only_file_access_options()
+        ..reading.file_access_only()
     };
 
     let rebuilt = match member::open(&input.located().path, &wal_only_options, progress) {

@@ -28,10 +28,7 @@ pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let backups_at = |positions: Vec<usize>| {
         positions.into_iter().map(|position| sorted[position].clone()).collect()
     };
-    group_into_series(&sorted, SeriesGrouping::ClusterOrMemberIdElsePathPattern)
-        .into_iter()
-        .map(backups_at)
-        .collect()
+    group_into_series(&sorted, SeriesGrouping::ForRecovery).into_iter().map(backups_at).collect()
 }
 
 /// Whether `backup` has the cluster id or a member of one of the `inputs`.

@@ -80,7 +80,7 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let options = reading.with_only_file_access_options();
+        let options = reading.file_access_only();
         let mut entries = Inventory::new(&reading.unpacking, progress).below(path).ok()?;
         // `etcdctl backup` leaves a member dir without any v3 key, and scripts put a snapshot
         // beside it. `backups_beside_empty_member` returns those snapshots, and such a member dir
@@ -109,7 +109,7 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let mut entries = member.list_extra_files_in_data_dir(progress).ok()?;
+        let mut entries = member.extra_files(progress).ok()?;
         entries.retain(|entry| {
             let may_name_backup =
                 NameHint::of(&entry.path) != NameHint::NotBackup && !entry.path.ends_with("db");
@@ -121,7 +121,7 @@ impl BackupFolder {
         let folder = Self::of_entries(
             &member.located().path,
             entries,
-            reading.with_only_file_access_options(),
+            reading.file_access_only(),
             progress,
         )?;
         // If the member was unpacked from an archive, keep its files for as long as the folder

@@ -220,11 +220,8 @@ impl Node {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<(ClusterId, i64), Error> {
-        let checked = Input::open_and_run_without_retry(
-            &data_dir.join("member"),
-            reading,
-            progress,
-            |input| {
+        let checked =
+            Input::open_and_run_once(&data_dir.join("member"), reading, progress, |input| {
                 input.require_whole()?;
                 let store = Store::new(input.sound_db(progress)?);
                 let Some(identity) = input.raft_identity(reading).filter(|_| !input.is_running())
@@ -250,8 +247,7 @@ impl Node {
                     identity.cluster,
                     input.committed().revision_committed.unwrap_or(input.revisions()?.compacted),
                 ))
-            },
-        );
+            });
         checked.map_err(|error| match error.kind() {
             ErrorKind::Interrupted => error,
             _ => error.with_message_prefix("etcd must not be started with this data"),

@@ -20,9 +20,9 @@ use crate::{
     },
     formats::{pb::wire::EntryRef, wal::Log},
     input::{
-        clock::{Processes, Signed},
+        clock::{EntryProposer, Processes},
         datadir::{MemberFiles, raft_identity},
-        member::{Options, was_wal_recreated_for_existing_db},
+        member::{Options, is_recreated_wal},
     },
     keyspace::schema::MetaRecords,
     recovery::ledger::log_entries::{WalEntries, split_after_index},
@@ -147,7 +147,7 @@ impl<'a> MemberLog<'a> {
         let Some(wal) = self.wal else { return &[] };
         let processes = Processes::of_log(wal);
         let first = wal.entries.iter().find(|logged| {
-            let start = Signed::of_entry(logged).id.and_then(|id| processes.of(id));
+            let start = EntryProposer::of_entry(logged).id.and_then(|id| processes.of(id));
             start.is_some_and(|start| start.member_id == self.member && start.time > time)
         });
         self.entries.after(first.map_or(u64::MAX, |first| first.entry.index.saturating_sub(1)))
@@ -164,9 +164,7 @@ impl<'a> MemberLog<'a> {
 
 /// Whether etcd began `wal` beside the db in `files`, which already had data.
 pub(super) fn has_new_wal(files: &MemberFiles, wal: &Log<'_>, reading: &Options) -> bool {
-    query_db(&files.db, reading, |store| {
-        Ok(was_wal_recreated_for_existing_db(files, wal, store.db()))
-    }) == Some(true)
+    query_db(&files.db, reading, |store| Ok(is_recreated_wal(files, wal, store.db()))) == Some(true)
 }
 
 /// Returns when the first segment of the WAL was created. A copy that keeps the times of its files
@@ -357,7 +355,7 @@ impl Node {
         log.entries.has_entry(1)
             && !log.has_new_wal
             && log.applied <= log.last_wal_index()
-            && log.entries.last_index_including_unreadable <= log.last_wal_index()
+            && log.entries.last_known_index <= log.last_wal_index()
             && !self.has_write(&log.entries.entries, is_unasked)
     }
 

@@ -18,7 +18,7 @@ use crate::{
     formats::wal::SEGMENT_BYTES,
     input::archive::{FORMAT_DETECTION_BYTES, is_database, real_path},
     input::datadir::raft_identity,
-    input::member::{self, LikelihoodOfHavingWal},
+    input::member::{self, WalLikelihood},
     jobs::{
         Input, Words,
         recovery::{
@@ -162,8 +162,8 @@ impl Node {
         // `wal_dirs` has one entry for each input that may be a data dir, in the order of the
         // inputs.
         for path in paths {
-            let has_log = LikelihoodOfHavingWal::of(path, &options.reading)
-                == LikelihoodOfHavingWal::PossibleDataDir;
+            let has_log =
+                WalLikelihood::of(path, &options.reading) == WalLikelihood::PossibleDataDir;
             let default_wal_dir =
                 || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
             let wal_dir = has_log.then(|| given_wal_dirs.next()).flatten();

@@ -79,7 +79,7 @@ pub(in crate::jobs::recovery) fn prove_origin(
     }
 
     let state_hash = fingerprint(&store, progress)?;
-    let logged = member.members_in_wal_if_own_name_is_unknown();
+    let logged = member.members_in_wal();
     let pairs = logged
         .iter()
         .flat_map(|peer| peer.peer_urls.iter().map(|url| format!("{}={url}", peer.name)));

@@ -197,7 +197,7 @@ fn build_state(
         members: recovered.members,
         old_membership: recovered.voter_evidence,
         wal_dir: readings.iter().find_map(|reading| reading.wal_dir.clone()),
-        name: recovered.name_of_member_with_newest_log,
+        name: recovered.newest_member_name,
         distribution: recovered.distribution,
     })
 }
@@ -325,7 +325,7 @@ impl Found {
     /// # Errors
     /// If there is no state to recover, and as [`at::at`].
     pub fn at(&self, time: Time, progress: &dyn Progress) -> Result<At, Error> {
-        at::choose(self.state()?.0, time, at::Wanted::Possible, progress)
+        at::choose(self.state()?.0, time, at::RevisionChoice::Possible, progress)
     }
 
     /// Finds the newest revision of the state that was certainly written before `time`.
@@ -333,7 +333,7 @@ impl Found {
     /// # Errors
     /// If there is no state to recover, and as [`at::before`].
     pub fn before(&self, time: Time, progress: &dyn Progress) -> Result<At, Error> {
-        at::choose(self.state()?.0, time, at::Wanted::Certain, progress)
+        at::choose(self.state()?.0, time, at::RevisionChoice::Certain, progress)
     }
 
     /// Creates the data dirs of a new cluster.

@@ -82,11 +82,11 @@ impl InputChecks {
         let is_from_wal_alone = input.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
         let db_on_disk = input.db_on_disk();
         self.source = match db_on_disk {
-            DbOnDisk::BypassedByRebuildOrSalvage(_) if is_from_wal_alone => RestoredDataSource::Wal,
+            DbOnDisk::Bypassed(_) if is_from_wal_alone => RestoredDataSource::Wal,
             DbOnDisk::Unchanged if skips_sha256 => RestoredDataSource::SingleDbWithSha256Skipped,
-            DbOnDisk::Unchanged
-            | DbOnDisk::BaseOfReplay(_)
-            | DbOnDisk::BypassedByRebuildOrSalvage(_) => RestoredDataSource::SingleDb,
+            DbOnDisk::Unchanged | DbOnDisk::BaseOfReplay(_) | DbOnDisk::Bypassed(_) => {
+                RestoredDataSource::SingleDb
+            }
         };
 
         self.sha256 = match db_on_disk {
@@ -95,7 +95,7 @@ impl InputChecks {
                 Trailer::Present(sha256) => Some(sha256),
                 _ => None,
             },
-            DbOnDisk::Unchanged | DbOnDisk::BypassedByRebuildOrSalvage(_) => None,
+            DbOnDisk::Unchanged | DbOnDisk::Bypassed(_) => None,
         };
 
         if let Some(compressed_snapshot) = input.still_compressed_db() {

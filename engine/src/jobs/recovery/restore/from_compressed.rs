@@ -39,7 +39,7 @@ impl DataDirWriter<'_> {
         let Some((leaf_layout, db_file, db_path)) = remaining_work else { return Ok(()) };
         let write_error = |error| IoError::at("write", db_path)(error);
 
-        let prewritten = compressed_snapshot.leaf_pages_written_during_scan.as_ref();
+        let prewritten = compressed_snapshot.prewritten_leaves.as_ref();
         let are_values_in_place = reuses_scan_output
             && prewritten.is_some_and(|prewritten| prewritten.matches_layout(&leaf_layout));
         if !are_values_in_place {
@@ -55,7 +55,7 @@ impl DataDirWriter<'_> {
         }
 
         // These are the records that the snapshot never had, such as that of a revision bump.
-        leaf_layout.write_records_missing_from_snapshot(db_file).map_err(write_error)?;
+        leaf_layout.write_added_records(db_file).map_err(write_error)?;
         drop(leaf_layout);
 
         self.read_back_while_syncing(db_file, db_path, || {

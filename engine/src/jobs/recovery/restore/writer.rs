@@ -12,7 +12,7 @@ use crate::{
         Input, Planned,
         writing::{restore_error, scratch, verified_with, write_while_verifying},
     },
-    keyspace::mvcc::{self, Cut, KeySpace, NonCurrentRecordSet, rules::ScanStorage},
+    keyspace::mvcc::{self, Cut, KeySpace, ObsoleteRecords, rules::ScanStorage},
     keyspace::rewrite,
     keyspace::schema::Store,
     keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
@@ -202,7 +202,7 @@ impl<'r> DataDirWriter<'r> {
     }
 
     /// Returns a set for the verification to fill, if the restore drops nothing but the history.
-    fn new_obsolete_set(&self) -> Option<NonCurrentRecordSet> {
+    fn new_obsolete_set(&self) -> Option<ObsoleteRecords> {
         let filters_keys_or_revisions = self.plan.filters_keys_or_revisions();
         let drops_only_history = !filters_keys_or_revisions && self.plan.drops_history();
         let is_scan_already_done = self.earlier_verification.is_some();
@@ -211,14 +211,14 @@ impl<'r> DataDirWriter<'r> {
         }
 
         let db = self.input.db().ok()?;
-        Some(NonCurrentRecordSet::new(&db))
+        Some(ObsoleteRecords::new(&db))
     }
 
     /// Selects the current records from what the verification has collected, without another scan.
     /// Returns `None` if a lease may be missing, because only another scan lists all of its keys.
     fn select_live_records(
         &self,
-        obsolete: NonCurrentRecordSet,
+        obsolete: ObsoleteRecords,
         verification: &Verification,
     ) -> Option<Cut<'r>> {
         let has_finding =
@@ -244,7 +244,7 @@ impl<'r> DataDirWriter<'r> {
     fn verify_and_collect(
         &self,
         image: &Image<'_>,
-        obsolete_record_collector: Option<&NonCurrentRecordSet>,
+        obsolete_record_collector: Option<&ObsoleteRecords>,
     ) -> Result<Verification, Error> {
         if let Some(verification) = self.earlier_verification
             && verification.is_usable()
@@ -276,7 +276,7 @@ impl<'r> DataDirWriter<'r> {
             records_to_keep,
             self.progress,
         ) {
-            Ok(contents) => Ok(contents.reusing_file_as_db_of_first_member(reusable_file)),
+            Ok(contents) => Ok(contents.with_reusable_file(reusable_file)),
             Err(error) => Err(restore_error(error).with_message_prefix("nothing was written")),
         }
     }
@@ -285,8 +285,7 @@ impl<'r> DataDirWriter<'r> {
     fn reusable_temp_file(&self, plan: &Plan) -> Option<&'r File> {
         match self.input.still_compressed_db() {
             Some(compressed_snapshot) => {
-                let partly_written_output =
-                    compressed_snapshot.leaf_pages_written_during_scan.as_ref()?;
+                let partly_written_output = compressed_snapshot.prewritten_leaves.as_ref()?;
                 Some(&partly_written_output.file)
             }
             None if plan.rewrites_db() => None,

@@ -45,7 +45,7 @@ use crate::{
     input::{datadir::raft_identity, member},
     jobs::{
         reading::json,
-        writing::{OutputKind, apart, file_target, report_remains, sources},
+        writing::{OutputKind, file_target, report_remains, require_outside_input, sources},
     },
     keyspace::schema::servers::Server,
     kubernetes::manifest::{Change, Copied},
@@ -259,7 +259,8 @@ impl<'s> Site<'s> {
     /// inside it if it has a disk of its own and is not part of an input.
     fn staging_path(&self, old: &Path) -> PathBuf {
         let inside = old.join("restored");
-        let is_outside_inputs = !self.is_node || apart(self.sources, &inside).is_ok();
+        let is_outside_inputs =
+            !self.is_node || require_outside_input(self.sources, &inside).is_ok();
         let has_own_disk = old.is_symlink() || is_mount_point(old);
         if has_own_disk && is_outside_inputs { inside } else { with_suffix(old, "-restored") }
     }
@@ -419,7 +420,7 @@ pub(crate) fn restore_with(
         let mut inputs = sources.to_vec();
         inputs.extend(node.copies.iter().map(|copy| copy.of.as_path()));
         for (path, _) in node.files() {
-            apart(&inputs, &path)?;
+            require_outside_input(&inputs, &path)?;
             // If the parent directory does not exist, the restore creates it.
             if parent(&path).exists() {
                 file_target(&inputs, &path, OutputKind::Configuration, progress)?;

@@ -98,7 +98,7 @@ impl MemberManifest {
         others.retain(|other| other.name != name && Some(&other.name) != manifest_name.as_ref());
         let is_from_joining = matches!(manifest, Launcher::Pod(..));
         let host =
-            urls.first().and_then(PeerUrl::over_ip).map_or(name.as_str(), |(_, host, _)| host);
+            urls.first().and_then(PeerUrl::tcp_address).map_or(name.as_str(), |(_, host, _)| host);
         // ssh and rsync would interpret it as an option.
         let host = if host.starts_with('-') { "HOST" } else { host }.to_owned();
         let quota = manifest.setting("--quota-backend-bytes").ok().flatten();

@@ -64,10 +64,8 @@ impl EarlierState {
         is_diagnosis: bool,
         progress: &dyn Progress,
     ) -> Result<WithSiblings, Error> {
-        let backup = self
-            .state
-            .clone_in_memory_as_backup_at(path)
-            .map_err(|error| explain_open_error(path, error))?;
+        let backup =
+            self.state.clone_as_backup(path).map_err(|error| explain_open_error(path, error))?;
         let examined =
             Examined::verify_and_diagnose(path, backup, reading, is_diagnosis, progress)?;
         Ok(WithSiblings { examined, siblings: self.later_files.clone(), salvaged: Vec::new() })
@@ -94,7 +92,7 @@ pub(super) fn restored_without_db(attempt: &Attempt) -> Vec<&Examined> {
             && !ledger_lines().any(|line| {
                 line.input_index == *input_index
                     && line.origin == ReportedFileOrigin::InputItself
-                    && line.shares_raft_log_with_recovered_data()
+                    && line.shares_raft_log()
             })
     };
 
@@ -213,10 +211,7 @@ impl Examiner<'_> {
     /// The options for opening a further file: those of the first input, without the ones about its
     /// WAL.
     pub(super) fn reading(&self) -> Options {
-        self.slots
-            .first()
-            .map(|slot| slot.reading.with_only_file_access_options())
-            .unwrap_or_default()
+        self.slots.first().map(|slot| slot.reading.file_access_only()).unwrap_or_default()
     }
 
     /// Whether `dir`, or the `member` dir in it, is one of the inputs, after resolving links.
@@ -250,7 +245,7 @@ impl Examiner<'_> {
             .filter(|it| it.facts.cluster == member.facts.cluster)
             .filter_map(|it| it.opened.as_ref())
         {
-            let entries = opened.list_extra_files_in_data_dir(self.progress)?.into_iter();
+            let entries = opened.extra_files(self.progress)?.into_iter();
             dirs.extend(
                 entries
                     .filter(|it| {

@@ -26,7 +26,7 @@ use crate::{
     error::{Cause, Error, ErrorKind},
     input::in_place::{IntegrityLevel, StreamingScanNeeds, ValueAnnotator},
     input::inventory::{EntryKind, Inventory},
-    input::member::{LikelihoodOfHavingWal, Opened, Options, retry_while_files_change},
+    input::member::{Opened, Options, WalLikelihood, retry_while_files_change},
     input::{archive::real_path, clock, datadir},
     jobs::{
         Input, PlainWords, Words,
@@ -87,7 +87,7 @@ impl Slot {
     fn nested(&self, path: PathBuf) -> Self {
         Self {
             found_in: Some(self.path.clone()),
-            ..Self::new(path, self.reading.with_only_file_access_options())
+            ..Self::new(path, self.reading.file_access_only())
         }
     }
 }
@@ -191,7 +191,8 @@ impl<'e> Examiner<'e> {
                 (self.compare_unpacking_lazily(&mut examined, user_facts), examined)
             });
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
-            let is_unchanged = self.held_still(is_last, inputs.map(|input| input.opened.as_ref()));
+            let is_unchanged =
+                self.check_inputs_unchanged(is_last, inputs.map(|input| input.opened.as_ref()));
             if !is_unchanged {
                 return None;
             }
@@ -343,14 +344,10 @@ impl<'e> Examiner<'e> {
     fn record_inner_backups(&mut self, index: usize, member: Examined) -> Option<Examined> {
         let Some(folder) = self.backups_in(index, &member) else { return Some(member) };
         if self.preference.is_some()
-            && member
-                .opened
-                .as_ref()
-                .is_some_and(sibling_backups::are_backup_files_the_only_data_in_data_dir)
+            && member.opened.as_ref().is_some_and(sibling_backups::holds_only_backups)
         {
             let slot = self.slots.get_mut(index)?;
-            (slot.folder, slot.reading) =
-                (Some(folder), slot.reading.with_only_file_access_options());
+            (slot.folder, slot.reading) = (Some(folder), slot.reading.file_access_only());
             return None;
         }
         self.slots[index].siblings = folder.passed_over_files(&member, self.progress);
@@ -532,7 +529,7 @@ impl<'e> Examiner<'e> {
     /// Whether no file of the inputs has changed since it was opened, so that what was read can be
     /// trusted. `opened` has one item for each input, in order. If this `is_last` attempt, the
     /// inputs that changed are refused from now on.
-    pub fn held_still<'o>(
+    pub fn check_inputs_unchanged<'o>(
         &mut self,
         is_last: bool,
         opened: impl Iterator<Item = Option<&'o Opened>>,
@@ -564,9 +561,9 @@ impl<'e> Examiner<'e> {
     /// whether the wanted etcd release starts on it.
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
-        let file_options = reading.with_only_file_access_options();
+        let file_options = reading.file_access_only();
         let ignores_wal_options = self.slots.len() > 1
-            && LikelihoodOfHavingWal::of(path, reading) != LikelihoodOfHavingWal::PossibleDataDir;
+            && WalLikelihood::of(path, reading) != WalLikelihood::PossibleDataDir;
         let reading = if ignores_wal_options { &file_options } else { reading };
         let outlined =
             self.keeps_compressed.then(|| reading.leaving_db_compressed(self.scan_needs()));
@@ -606,7 +603,7 @@ pub(super) fn suggest_newest_backup(
     with_newest_backup(error, reading, progress, |folder| {
         let examiner = Examiner::new(
             &[folder.to_owned()],
-            &[reading.with_only_file_access_options()],
+            &[reading.file_access_only()],
             progress,
             &PlainWords,
         );

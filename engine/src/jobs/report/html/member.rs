@@ -87,7 +87,7 @@ fn wal_summary(input: &Input, db: &DbFacts<'_>) -> Markup {
         (entry_bar(input, wal, index))
         @if let Some(why) = input.wal_replay_failure() { p.lead { span.no { "Not applied: " } (untrusted(why.to_string().as_bytes())) } }
         @match input.wal_replay().map(|report| &report.end).or(wal.end.as_ref()) {
-            Some(LogEnd::Torn(position)) if input.committed_index_beyond_end_of_wal().is_some() => p.lead { "The WAL ends in the middle of a record, at " (untrusted(position.to_string().as_bytes())) ". The files show that later entries were committed." },
+            Some(LogEnd::Torn(position)) if input.commit_beyond_wal().is_some() => p.lead { "The WAL ends in the middle of a record, at " (untrusted(position.to_string().as_bytes())) ". The files show that later entries were committed." },
             Some(LogEnd::Torn(position)) if input.wal_replay().is_some_and(|report| report.unsynced > 0) => p.lead { "The WAL contains a zeroed sector at " (untrusted(position.to_string().as_bytes())) ", and subsequent entries were ignored. If the cause was a power failure, those entries were never acknowledged to a client." },
             Some(LogEnd::Torn(position)) if truncated_wal_warning(input).is_some() => p.lead { "The WAL ends in the middle of a record, at " (untrusted(position.to_string().as_bytes())) ". The file is shorter than the size that etcd allocates, so later writes may be missing." },
             Some(LogEnd::Torn(position)) => p.lead { "The WAL ends in a record truncated by a crash, at " (untrusted(position.to_string().as_bytes())) ". That record was never acknowledged to a client." },

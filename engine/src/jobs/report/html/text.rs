@@ -8,7 +8,7 @@ use std::{
 use maud::{Markup, html};
 
 use crate::base::{
-    text::{visible, whole_words},
+    text::{cut_between_words, visible},
     time::Time,
 };
 
@@ -94,7 +94,7 @@ pub fn path(path: &Path) -> Markup {
 /// Truncates untrusted text to at most `max_bytes` bytes, and makes control characters and
 /// invisible characters visible.
 pub fn truncated(text: &[u8], max_bytes: usize) -> String {
-    let mut shown = visible(text.get(..whole_words(text, max_bytes)).unwrap_or(text));
+    let mut shown = visible(text.get(..cut_between_words(text, max_bytes)).unwrap_or(text));
     if text.len() > max_bytes {
         shown.push('…');
     }

@@ -183,7 +183,8 @@ impl<'f> FileSearch<'f> {
     /// tree.
     fn search_free_pages(&mut self, report: &mut Report<'_>) -> Result<(), Error> {
         let progress = self.finder.progress;
-        let carver = Carver::new(self.bytes, Limits::default(), progress).map_err(carve::named)?;
+        let carver =
+            Carver::new(self.bytes, Limits::default(), progress).map_err(carve::to_job_error)?;
         let (mut batch, mut result) = (Vec::new(), Ok(()));
         let carved = carver.with_copies().run(progress, &mut |record| {
             batch.push(record.clone());
@@ -192,7 +193,7 @@ impl<'f> FileSearch<'f> {
             }
             result.is_ok()
         });
-        carved.map_err(carve::named).and(result)?;
+        carved.map_err(carve::to_job_error).and(result)?;
         self.search_carved(&batch, report)
     }
 

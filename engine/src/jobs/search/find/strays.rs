@@ -18,7 +18,7 @@ pub(in crate::jobs) fn list(
     let is_past = |entry: &Entry| {
         entry.is_left_by_server() || entry.kind == EntryKind::DirMovedAsideByEtcdsnap
     };
-    let mut entries = input.list_extra_files_in_data_dir(progress)?;
+    let mut entries = input.extra_files(progress)?;
     entries.retain(|entry| entry.may_hold_data() && (include_past || !is_past(entry)));
     Ok(entries)
 }

@@ -15,19 +15,19 @@ use crate::{
     jobs::{
         Record,
         keys::Which,
-        kube::{Places, decode, resources},
-        kube_history::{Options, add_deleted, is_busy, is_zero},
+        kube::{KeysByResource, decode, resources},
+        kube_history::{Options, add_deleted_resource, changes_constantly, is_zero},
         kubernetes::{
             kube_read::{BATCH, Stored, configuration},
-            kube_store::{Layout, none},
+            kube_store::{Layout, no_objects_error},
             kube_wanted::names,
         },
     },
     kubernetes::kube::{
-        self, Held, Object, ObjectKey, Prefixes,
+        self, KeyContent, Object, ObjectKey, Prefixes,
         changes::{Author, Changes, FieldChange, compare, writers_since},
         encryption::Configuration,
-        view::{Asked, Resources},
+        view::{ResourceRequest, Resources},
     },
 };
 
@@ -112,7 +112,7 @@ struct ObjectTracer<'o> {
     prefixes: RefCell<Prefixes>,
     /// The arguments as parsed against the resources of a backup, or why no backup could resolve
     /// them so far.
-    asked: RefCell<Option<Result<Vec<Asked>, Error>>>,
+    asked: RefCell<Option<Result<Vec<ResourceRequest>, Error>>>,
 }
 
 impl ObjectTracer<'_> {
@@ -124,7 +124,7 @@ impl ObjectTracer<'_> {
             let mut held = Vec::new();
             for batch in sample.chunks(BATCH) {
                 let records = batch.iter().zip((keys.fetch)(batch)?);
-                held.extend(records.map(|(key, record)| Held::of(key, value(&record))));
+                held.extend(records.map(|(key, record)| KeyContent::of(key, value(&record))));
             }
             Ok(held)
         })?;
@@ -135,7 +135,7 @@ impl ObjectTracer<'_> {
             let is_in_namespace =
                 namespace.as_ref().is_none_or(|namespace| key.namespace == namespace);
             match arguments.is_empty() {
-                true => is_in_namespace && !is_busy(key),
+                true => is_in_namespace && !changes_constantly(key),
                 false => {
                     (is_in_namespace || key.namespace.is_empty())
                         && asked.iter().any(|it| names(it, key))
@@ -152,15 +152,17 @@ impl ObjectTracer<'_> {
         &self,
         keys: &BackupKeys<'_>,
         layout: &Layout<'_>,
-    ) -> Result<Vec<Asked>, Error> {
+    ) -> Result<Vec<ResourceRequest>, Error> {
         let (arguments, mut parsed) = (&self.options.arguments, self.asked.borrow_mut());
         if layout.runs.is_empty() {
-            parsed.get_or_insert_with(|| Err(none(self.options.objects.prefix.as_deref(), &[])));
+            parsed.get_or_insert_with(|| {
+                Err(no_objects_error(self.options.objects.prefix.as_deref(), &[]))
+            });
             return Ok(Vec::new());
         }
 
         let resources = self.resources(keys, layout)?;
-        match (Asked::parse(arguments, &resources), &*parsed) {
+        match (ResourceRequest::parse(arguments, &resources), &*parsed) {
             (Ok(asked), _) => {
                 *parsed = Some(Ok(asked.clone()));
                 Ok(asked)
@@ -177,7 +179,7 @@ impl ObjectTracer<'_> {
     /// Returns the resource types of one backup, from the first object of each type and all
     /// definitions of custom resources.
     fn resources(&self, keys: &BackupKeys<'_>, layout: &Layout<'_>) -> Result<Resources, Error> {
-        let mut places = Places::new();
+        let mut places = KeysByResource::new();
         for (stored, key) in layout.objects() {
             let of_resource = places.entry((key.group, key.resource)).or_default();
             of_resource
@@ -186,7 +188,7 @@ impl ObjectTracer<'_> {
         let mut resources = resources(&places, |(stored, _), _| {
             Ok((keys.fetch)(&[stored])?.first().and_then(|it| self.decode(stored, it).ok()))
         })?;
-        add_deleted(&self.options.arguments, &mut resources);
+        add_deleted_resource(&self.options.arguments, &mut resources);
         Ok(resources)
     }
 
@@ -238,11 +240,14 @@ impl ObjectTracer<'_> {
 
 /// Parses each requested type separately, and returns the requests for the types in `resources`.
 /// An argument is either `type/name`, or part of the form `type,type name…`.
-fn parse_known_types(arguments: &[String], resources: &Resources) -> Vec<Asked> {
+fn parse_known_types(arguments: &[String], resources: &Resources) -> Vec<ResourceRequest> {
     let (with_slash, words): (Vec<_>, Vec<_>) =
         arguments.iter().cloned().partition(|it| it.contains('/'));
     let types = words.first().into_iter().flat_map(|types| types.split(','));
     let per_type = types.map(|name| [&[name.to_owned()], &words[1..]].concat());
     let requests = with_slash.into_iter().map(|argument| vec![argument]).chain(per_type);
-    requests.filter_map(|request| Asked::parse(&request, resources).ok()).flatten().collect()
+    requests
+        .filter_map(|request| ResourceRequest::parse(&request, resources).ok())
+        .flatten()
+        .collect()
 }

@@ -187,7 +187,7 @@ impl<'m, 'a> BaseMaker<'m, 'a> {
         })?;
         let origin = SnapshotProvenance::of(
             &state,
-            &archiver.options.reading.with_only_file_access_options(),
+            &archiver.options.reading.file_access_only(),
             Some(time),
             archiver,
         )?;

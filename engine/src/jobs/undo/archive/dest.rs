@@ -17,7 +17,7 @@ use crate::{
         ArchiveRunListing, ArchivedLogFile, WalArchiverRun, list_archive_runs,
         list_archived_log_files,
     },
-    jobs::{reading::input::archive_error_at, writing::apart},
+    jobs::{reading::input::archive_error_at, writing::require_outside_input},
 };
 
 /// The destination of an archiver.
@@ -45,7 +45,7 @@ impl<'d> Dest<'d> {
         }
         let stores = unpacking.stores_for(path).map_err(archive_error_at(path))?;
         if stores.is_none() {
-            apart(sources, path)?;
+            require_outside_input(sources, path)?;
             create_dirs(path)?;
         }
         require_archive_or_empty(path, unpacking)?;

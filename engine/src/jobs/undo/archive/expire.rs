@@ -153,9 +153,7 @@ pub(super) fn remove_stray_runs(archiver: &Archiver<'_>, catalog: &Catalog) -> R
     let later = catalog.iter().skip_while(|(run, _)| Some(&run.path) != own_run.as_ref()).skip(1);
     let mut has_removed = false;
     for (run, contents) in later.filter(|(run, _)| Some(&run.path) != begun_run.as_ref()) {
-        let ([], [after]) =
-            (&contents.base_snapshots[..], &contents.raft_index_before_each_wal_dir[..])
-        else {
+        let ([], [after]) = (&contents.base_snapshots[..], &contents.wal_dir_starts[..]) else {
             continue;
         };
         let (cut, pieces) = (

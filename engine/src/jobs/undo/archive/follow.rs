@@ -120,7 +120,7 @@ impl Follower {
         self.is_joined = self.last == (index, term);
         Ok(self.is_joined.then_some(ArchivedLogEnd {
             index,
-            earliest_time_of_next_commit: current,
+            next_commit_not_before: current,
             term,
             request: self.request,
             line: applied.line,
@@ -149,7 +149,7 @@ impl Follower {
             let Some(entry) = self.next(applied, clock)? else {
                 let has_all = applied.is_none_or(|(index, _)| index <= self.last.0);
                 if let Some(current) = mark.current.filter(|_| has_all && self.is_joined) {
-                    end.earliest_time_of_next_commit = current;
+                    end.next_commit_not_before = current;
                     return Ok(Followed::Current);
                 }
                 return Ok(if has_all { Followed::All } else { Followed::Short });
@@ -165,7 +165,7 @@ impl Follower {
             TimedRaftEntry {
                 index,
                 term,
-                commit_time_bounds: (end.earliest_time_of_next_commit.min(latest), latest),
+                commit_time_bounds: (end.next_commit_not_before.min(latest), latest),
                 kind,
                 data: &entry.data,
             }

@@ -104,7 +104,7 @@ fn update_lag(shared: &mut Shared, now: Now) -> Duration {
         .zip(turn.newest_base.as_ref())
         .filter(|(end, base)| end.0.path == base.0);
     shared.newest = usable
-        .map(|((_, end), _)| (end.earliest_time_of_next_commit, turn.complete_until))
+        .map(|((_, end), _)| (end.next_commit_not_before, turn.complete_until))
         .or(shared.newest);
     match shared.newest {
         Some((_, Some(complete_until))) => now.since(complete_until),

@@ -38,11 +38,8 @@ pub(super) fn state_at(
     to: Option<u64>,
 ) -> Result<Input, Error> {
     let (reading, path) = (&archiver.options.reading, &run.path);
-    let start = ReplayStart::new(
-        run,
-        base.clone(),
-        archiver.dest.contents(run)?.raft_index_before_each_wal_dir.into(),
-    );
+    let start =
+        ReplayStart::new(run, base.clone(), archiver.dest.contents(run)?.wal_dir_starts.into());
     let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
     {
         let (source, _) =
@@ -52,12 +49,7 @@ pub(super) fn state_at(
         base.check()?;
     }
 
-    let log = ArchivedLogReader::after(
-        base.index,
-        run,
-        &start.raft_index_before_each_wal_dir,
-        &reading.unpacking,
-    );
+    let log = ArchivedLogReader::after(base.index, run, &start.wal_dir_starts, &reading.unpacking);
     let mut remaining = RemainingEntries { start: &start, log, index: base.index, to };
     loop {
         let source = spool.source(path, reading.access).map_err(archive_error_at(path))?;

@@ -73,10 +73,8 @@ fn is_still_writing(
     let last = run
         .last_log_file(&dest.contents(run)?, dest.unpacking)
         .map_err(archive_error_at(&run.path))?;
-    let (current, now) = (
-        last.map_or(run.started, |piece| piece.end.earliest_time_of_next_commit),
-        archiver.now().wall,
-    );
+    let (current, now) =
+        (last.map_or(run.started, |piece| piece.end.next_commit_not_before), archiver.now().wall);
 
     rival.take_if(|it| it.cluster != cluster);
     let since = (current <= now).then_some(now);

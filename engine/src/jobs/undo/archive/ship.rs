@@ -36,7 +36,7 @@ struct OpenRun {
     sealed: Option<ArchivedLogEnd>,
     /// Where `block` ends.
     end: ArchivedLogEnd,
-    /// The running time that corresponds to `end.earliest_time_of_next_commit`.
+    /// The running time that corresponds to `end.next_commit_not_before`.
     complete_until: Option<Duration>,
     /// The encoded entries for the next piece.
     block: Vec<u8>,
@@ -86,7 +86,7 @@ impl Shipper {
         let open = stored.map(|(run, mut end, steps)| {
             archiver.note(&format!("continuing {} after entry {}", run.path.display(), end.index));
             let wall = last_stored_time(&end, &steps);
-            end.earliest_time_of_next_commit = end.earliest_time_of_next_commit.min(wall);
+            end.next_commit_not_before = end.next_commit_not_before.min(wall);
             (turn.stored, turn.steps) = (Some((run.clone(), end)), steps);
             turn.noted_clock = Some(Now { wall, running: began });
             // No folder that the last writer may still create is later than this one.
@@ -188,8 +188,8 @@ impl Shipper {
 
         report_clock_step(archiver, &step);
         if let Some(open) = &mut self.open {
-            open.end.earliest_time_of_next_commit =
-                open.end.earliest_time_of_next_commit.minus(from.since(now.wall));
+            open.end.next_commit_not_before =
+                open.end.next_commit_not_before.minus(from.since(now.wall));
         }
         self.outbox.parcels.extend(is_measured.then_some(Parcel::Fence));
         self.outbox.parcels.push_back(Parcel::Note(run, step, now));
@@ -241,7 +241,7 @@ impl Shipper {
         }
 
         let index = self.open.as_ref().map_or(u64::MAX, |open| open.end.index);
-        let kept = self.follower.take().filter(|follower| follower.tail.holds());
+        let kept = self.follower.take().filter(|follower| follower.tail.is_still_valid());
         let follower =
             self.follower.insert(kept.map_or_else(|| Follower::before(index, wal_dir), Ok)?);
         mark.applied.map_or(Ok(()), |applied| applied.require_owner(follower.owner, wal_dir))?;
@@ -283,7 +283,7 @@ impl Shipper {
         now: Now,
     ) -> Result<(), Error> {
         let NextRun { number, history, after } = self.next;
-        let started = end.earliest_time_of_next_commit.max(after.plus(Duration::from_millis(1)));
+        let started = end.next_commit_not_before.max(after.plus(Duration::from_millis(1)));
         let run =
             WalArchiverRun::new(&archiver.dest.path, (number, history), self.cluster, started);
         archiver.note(&format!("beginning {} at entry {}", run.path.display(), end.index));
@@ -323,7 +323,7 @@ impl Shipper {
         };
 
         self.next.history = history.saturating_add(u64::from(why == RunBreak::Restored));
-        let ArchivedLogEnd { index, earliest_time_of_next_commit: current, .. } = end;
+        let ArchivedLogEnd { index, next_commit_not_before: current, .. } = end;
         match why {
             RunBreak::Gap => archiver.report(Incident::Gap { after: index }, &format!(
                 "the WAL does not continue after entry {index}, because it was purged or the leader sent a snapshot. The continuous \
@@ -377,9 +377,9 @@ fn last_stored_time(end: &ArchivedLogEnd, steps: &[ClockChangeNote]) -> Time {
     let after_last_entry = || steps.iter().filter(|step| step.index >= end.index);
     match after_last_entry().next_back() {
         Some(last) if after_last_entry().any(ClockChangeNote::is_back) => last.to,
-        last => last.map_or(end.earliest_time_of_next_commit, |last| {
-            last.to.max(end.earliest_time_of_next_commit)
-        }),
+        last => {
+            last.map_or(end.next_commit_not_before, |last| last.to.max(end.next_commit_not_before))
+        }
     }
 }
 

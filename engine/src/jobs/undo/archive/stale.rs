@@ -110,7 +110,7 @@ impl StaleWalDetector {
         if let Some(owner) = raft_identity(dir).filter(|owner| *owner != applied.identity) {
             return Ok(Some(Difference::Owner(owner)));
         }
-        let (tail, last) = match self.tail.take().filter(|(tail, _)| tail.holds()) {
+        let (tail, last) = match self.tail.take().filter(|(tail, _)| tail.is_still_valid()) {
             Some(kept) => self.tail.insert(kept),
             None => self.tail.insert((Tail::before(u64::MAX, dir)?, None)),
         };

@@ -209,9 +209,7 @@ impl Tidier {
     /// Merges the pieces of every folder that is not finished, the newest first.
     fn merge_all(&mut self, archiver: &Archiver<'_>, catalog: &Catalog) -> Result<(), Error> {
         let folders = catalog.iter().flat_map(|(run, it)| {
-            it.raft_index_before_each_wal_dir
-                .iter()
-                .map(|after| run.folder_for_entries_after(*after))
+            it.wal_dir_starts.iter().map(|after| run.folder_for_entries_after(*after))
         });
         let folders = Vec::from_iter(folders);
         self.merged =

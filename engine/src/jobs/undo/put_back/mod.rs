@@ -198,12 +198,13 @@ impl Taken {
     pub fn objects(
         &self,
     ) -> impl Iterator<Item = (&[u8], Option<crate::kubernetes::kube::ObjectKey<'_>>)> {
-        use crate::kubernetes::kube::{Held, ObjectKey, PREFIX};
-        let objects = self.puts.iter().filter_map(|put| match Held::of(&put.key, &put.value) {
-            Held::Below(prefix) => Some((&*put.key, ObjectKey::parse(prefix, &put.key))),
-            Held::Stray => Some((&*put.key, ObjectKey::parse(PREFIX, &put.key))),
-            Held::Other => None,
-        });
+        use crate::kubernetes::kube::{KeyContent, ObjectKey, PREFIX};
+        let objects =
+            self.puts.iter().filter_map(|put| match KeyContent::of(&put.key, &put.value) {
+                KeyContent::Below(prefix) => Some((&*put.key, ObjectKey::parse(prefix, &put.key))),
+                KeyContent::Stray => Some((&*put.key, ObjectKey::parse(PREFIX, &put.key))),
+                KeyContent::Other => None,
+            });
         objects.chain(
             self.uncertain
                 .iter()

@@ -306,7 +306,7 @@ fn is_explained_by_lag(old: &Standing, new: &Standing) -> bool {
         stored_at: backup.created,
         revision: Some(backup.revision),
         member: backup.member,
-        reason_to_exempt_from_policy: None,
+        exemption_reason: None,
         has_node_files: false,
         was_just_saved: false,
     };

@@ -13,7 +13,7 @@ use crate::{
         archive::{FORMAT_DETECTION_BYTES, Holds, Unpacking},
         datadir::data_dir_of,
         member,
-        shelf::{is_node_files_path, path_before_backup_was_renamed_aside},
+        shelf::{is_node_files_path, original_path_of_kept},
     },
     jobs::{Input, reading::input::archive_error_at},
     keyspace::schema::{MetaRecords, Store, members},
@@ -155,7 +155,7 @@ pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
     if belongs_to_member(path) {
         return refuse("this file belongs to a member, so etcdsnap will not overwrite it");
     }
-    if path.canonicalize().is_ok_and(|file| path_before_backup_was_renamed_aside(&file).is_some()) {
+    if path.canonicalize().is_ok_and(|file| original_path_of_kept(&file).is_some()) {
         return refuse("this backup was kept when another one took its name");
     }
     let Some(ExistingFile { content, head }) = ExistingFile::read(path)? else { return Ok(()) };

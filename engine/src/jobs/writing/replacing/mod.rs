@@ -1,7 +1,8 @@
 //! The rule that decides whether an output may replace an existing file.
 //!
-//! The rule has two steps. [`require_replaceable`] compares the kinds of both files, before any input is read. If both
-//! are backups, [`Replacement::write`] then compares their data, and keeps the old file if it is better in any way.
+//! The rule has two steps. [`require_replaceable`] compares the kinds of both files, before any
+//! input is read. If both are backups, [`Replacement::write`] then compares their data, and keeps
+//! the old file if it is better in any way.
 
 mod compare;
 mod keep;

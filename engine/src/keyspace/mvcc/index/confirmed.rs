@@ -5,7 +5,7 @@ use super::{KeyIndex, Observer, RecordRef};
 use crate::{
     base::progress::Progress,
     formats::bolt::{Bucket, Item},
-    keyspace::mvcc::{Error, NonCurrentRecordSet, Record, Scan},
+    keyspace::mvcc::{Error, ObsoleteRecords, Record, Scan},
 };
 
 /// An index whose superseded records were compared by their keys, and not only by their
@@ -13,7 +13,7 @@ use crate::{
 pub(in crate::keyspace::mvcc) struct ConfirmedIndex<'a> {
     pub index: KeyIndex<'a>,
     /// The deletions and the superseded records, up to the indexed revision.
-    pub obsolete: NonCurrentRecordSet,
+    pub obsolete: ObsoleteRecords,
 }
 
 /// How often an index is built before a collision counts as an error.
@@ -27,7 +27,7 @@ impl<'a> ConfirmedIndex<'a> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         for _ in 0..MAX_ATTEMPTS {
-            let obsolete = bucket.map(|it| NonCurrentRecordSet::new(it.db())).unwrap_or_default();
+            let obsolete = bucket.map(|it| ObsoleteRecords::new(it.db())).unwrap_or_default();
             let (index, _) =
                 KeyIndex::build_observed(bucket, at, Scan::Parallel, progress, || &obsolete)?;
             if !obsolete.has_collision() {
@@ -39,7 +39,7 @@ impl<'a> ConfirmedIndex<'a> {
     }
 }
 
-impl<'a> Observer<'a> for &NonCurrentRecordSet {
+impl<'a> Observer<'a> for &ObsoleteRecords {
     type Kept = ();
     type Link = ();
     const OBSERVES_SUCCESSORS: bool = true;
@@ -70,7 +70,7 @@ pub(super) mod tests {
         base::progress::Silent,
         formats::bolt::{Db, TxId, write::Writer},
         formats::pb::wire::KeyValueRef,
-        keyspace::mvcc::{Cut, Error, KeySpace, NonCurrentRecordSet, Part, Scan, rules, sketch},
+        keyspace::mvcc::{Cut, Error, KeySpace, ObsoleteRecords, Part, Scan, rules, sketch},
         keyspace::schema::{Revision, Store},
     };
 
@@ -90,7 +90,7 @@ pub(super) mod tests {
 
         for has_collision in [false, true] {
             BLIND.set(has_collision.into());
-            let obsolete = NonCurrentRecordSet::new(&db);
+            let obsolete = ObsoleteRecords::new(&db);
             let storage =
                 rules::ScanStorage { scratch: None, obsolete_record_collector: Some(&obsolete) };
             rules::judge_with(&space, &[].into(), 10, Scan::Parallel, storage, &Silent).unwrap();

@@ -14,7 +14,7 @@ use crate::{
     base::parallel,
     base::{os::FileExt as _, progress::Progress},
     formats::bolt::{Bucket, Item},
-    keyspace::mvcc::{Error, Record, Scan, rules::SMALL},
+    keyspace::mvcc::{Error, Record, Scan, rules::MAX_IN_MEMORY_BYTES},
 };
 
 /// Length of a slot in the file, in bytes.
@@ -142,7 +142,7 @@ pub(crate) fn sum_live<'a>(
     value: impl Fn(&[u8], &[u8]) -> u64 + Sync,
 ) -> Result<(u64, u128), Error> {
     if let Some((bucket, scratch)) =
-        bucket.filter(|it| it.db().bytes_in_file() > SMALL).zip(scratch)
+        bucket.filter(|it| it.db().bytes_in_file() > MAX_IN_MEMORY_BYTES).zip(scratch)
     {
         let add = |sum: &mut Total, item: &Item<'a>, record: &Record<'a>| {
             sum.0 += u128::from(value(record.kv.key, item.value));

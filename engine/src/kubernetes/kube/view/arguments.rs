@@ -10,7 +10,7 @@ use super::{
 /// A request from the command line, for all objects of a resource or for a single one.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
-pub struct Asked {
+pub struct ResourceRequest {
     /// The resource.
     pub resource: Arc<Resource>,
     /// Whether Events are requested in their second API group, `events.k8s.io`.
@@ -23,7 +23,7 @@ pub struct Asked {
     pub(crate) is_implied: bool,
 }
 
-impl Asked {
+impl ResourceRequest {
     /// Parses the arguments, in their order. No arguments, and `all`, request every resource.
     ///
     /// Like kubectl, treats an argument after a type as a name, unless it is also a type.
@@ -91,12 +91,12 @@ impl Asked {
 }
 
 /// Parses a list of types, separated by commas.
-fn parse_types(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> {
+fn parse_types(types: &str, resources: &Resources) -> Result<Vec<ResourceRequest>, Error> {
     let mut found = Vec::new();
     for name in types.split(',') {
         if name == "all" {
             let all = resources.iter().cloned();
-            found.extend(all.map(|resource| Asked {
+            found.extend(all.map(|resource| ResourceRequest {
                 resource,
                 is_second_view: false,
                 version: None,
@@ -107,17 +107,27 @@ fn parse_types(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> 
             let named = resources.named(name)?;
             let (resource, version) = (named.resource.clone(), named.version);
             let is_second_view = named.group != resource.group;
-            found.push(Asked { resource, is_second_view, version, name: None, is_implied: false });
+            found.push(ResourceRequest {
+                resource,
+                is_second_view,
+                version,
+                name: None,
+                is_implied: false,
+            });
         }
     }
     Ok(found)
 }
 
 /// Returns a request for the object called `name` of each of the `types`.
-fn with_name(types: &[Asked], name: &str) -> Vec<Asked> {
+fn with_name(types: &[ResourceRequest], name: &str) -> Vec<ResourceRequest> {
     types
         .iter()
-        .map(|request| Asked { name: Some(name.to_owned()), is_implied: false, ..request.clone() })
+        .map(|request| ResourceRequest {
+            name: Some(name.to_owned()),
+            is_implied: false,
+            ..request.clone()
+        })
         .collect()
 }
 
@@ -127,7 +137,7 @@ mod tests {
 
     fn asked(line: &str) -> Result<Vec<String>, Error> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        let asked = Asked::parse(&words, &Resources::default())?;
+        let asked = ResourceRequest::parse(&words, &Resources::default())?;
         let shown = asked.iter().map(|one| match &one.name {
             Some(name) => format!("{}/{name}", one.resource.plural),
             None => one.resource.plural.to_string(),

@@ -1,9 +1,10 @@
 //! Selects, sorts and prints objects like `kubectl get`.
 //!
-//! [`Resources`] knows the names of resources, and [`Asked`] parses arguments. [`LabelSelector`]
-//! and [`FieldSelector`] select objects, and `Order` sorts them. [`Format`] is the output format,
-//! and [`Printer`] writes the objects. All functions work on JSON, wherever it comes from. The
-//! output equals that of kubectl 1.36, except for the few differences in `docs/kubernetes.md`.
+//! [`Resources`] knows the names of resources, and [`ResourceRequest`] parses arguments.
+//! [`LabelSelector`] and [`FieldSelector`] select objects, and `Order` sorts them. [`Format`] is
+//! the output format, and [`Printer`] writes the objects. All functions work on JSON, wherever it
+//! comes from. The output equals that of kubectl 1.36, except for the few differences in
+//! `docs/kubernetes.md`.
 
 mod age;
 mod arguments;
@@ -22,7 +23,7 @@ mod sort;
 mod table;
 pub(crate) mod yaml;
 
-pub use arguments::Asked;
+pub use arguments::ResourceRequest;
 #[cfg(feature = "testkit")]
 pub use columns::Columns;
 pub use error::Error;

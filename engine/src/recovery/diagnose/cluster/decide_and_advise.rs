@@ -2,7 +2,7 @@
 
 use super::{
     advice::{
-        answer::Answer, build_answer::build_answer, context::Gathered,
+        answer::Answer, build_answer::build_answer, context::AdviceContext,
         distribution_steps::KubernetesDistribution, omissions::find_omissions,
         roster::MemberRoster, stray_notes::with_unused_file_notes, task::Task,
     },
@@ -43,7 +43,7 @@ pub(crate) struct RecoveryOutcome {
     pub members: Vec<Member>,
     pub voter_evidence: OldMembership,
     /// The name in a new cluster of the member whose log is the newest.
-    pub name_of_member_with_newest_log: Option<String>,
+    pub newest_member_name: Option<String>,
     pub distribution: Option<KubernetesDistribution>,
     /// The files that were not taken from the folders among the inputs.
     pub unselected_backups: Vec<UnchosenBackupFile>,
@@ -69,7 +69,7 @@ pub(crate) fn diagnose_and_choose_state(
     }
 
     let annotated = annotate_unused_files(&inputs, &decision, &assessment)?;
-    let advice_context = Gathered {
+    let advice_context = AdviceContext {
         facts: &annotated.inputs,
         survey: &decision.survey,
         log_overlaps: &decision.log_overlaps,
@@ -81,8 +81,7 @@ pub(crate) fn diagnose_and_choose_state(
         backup_comparisons: &decision.backup_comparisons,
         command: render_command,
     };
-    let members_in_wals: Vec<Member> =
-        examined.iter().flat_map(Examined::members_in_wal_if_own_name_is_unknown).collect();
+    let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::members_in_wal).collect();
 
     let mut answer = build_answer(&advice_context, &assessment, settings, &members_in_wals);
     add_member_details(&mut answer, examined, settings);
@@ -108,7 +107,7 @@ pub(crate) fn diagnose_and_choose_state(
         voter_evidence: MemberRoster::new(&advice_context)
             .collect_old_membership(&advice_context, &assessment),
         members: new_roster.members_with_unique_names().collect(),
-        name_of_member_with_newest_log: chosen_facts
+        newest_member_name: chosen_facts
             .and_then(|facts| facts.member)
             .map(|id| new_roster.name(id)),
         distribution: KubernetesDistribution::detect(&inputs.facts),
@@ -178,7 +177,7 @@ fn add_member_details(answer: &mut Answer, inputs: &[Examined], settings: &Recov
         member.kubernetes = input.clock.has_kubernetes_timestamps();
 
         if settings.checks_adjacent_releases {
-            member.refused_by = input.adjacent_releases_that_refuse_to_start();
+            member.refused_by = input.adjacent_refusals();
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::{
         kubernetes::{kube_read::Stored, kube_wanted::names},
         reading::past::WalHistory,
     },
-    kubernetes::kube::{ObjectKey, view::Asked},
+    kubernetes::kube::{ObjectKey, view::ResourceRequest},
 };
 
 impl Query<'_> {
@@ -19,7 +19,7 @@ impl Query<'_> {
     pub(super) fn past_objects<'a>(
         &self,
         store: &Store<'a>,
-        requests: &[Asked],
+        requests: &[ResourceRequest],
     ) -> Result<Vec<Vec<Stored<'a>>>, Error> {
         let Store { input, space, view, layout } = *store;
         let revision = self.options.objects.revision;
@@ -30,7 +30,7 @@ impl Query<'_> {
             return Err(Error::new(Cause::Option(message.into())).hint(Hint::PastVersions));
         }
 
-        let is_selected = |request: &Asked, key: &ObjectKey<'_>| {
+        let is_selected = |request: &ResourceRequest, key: &ObjectKey<'_>| {
             names(request, key) && self.is_in_namespace(request, key)
         };
         let is_wanted = |key: &'a [u8]| {
@@ -46,7 +46,7 @@ impl Query<'_> {
             keys.into_iter().filter_map(|key| Some((key, layout.prefixes.parse(key)?))),
         );
 
-        let objects_of = |request: &Asked| {
+        let objects_of = |request: &ResourceRequest| {
             let mut own_keys = keys.iter().filter(|(_, key)| is_selected(request, key)).peekable();
             if own_keys.peek().is_none() && !past.has_all_changes_up_to(revision) {
                 let name = format!(

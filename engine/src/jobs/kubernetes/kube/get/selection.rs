@@ -14,7 +14,7 @@ use crate::{
     kubernetes::kube::{
         self, Fields, ObjectKey,
         encryption::Refused,
-        view::{self, Asked, Form, Order, Piece, Resource, SortKey, events},
+        view::{self, Form, Order, Piece, Resource, ResourceRequest, SortKey, events},
     },
 };
 
@@ -39,7 +39,7 @@ pub(super) enum Objects<'o> {
 /// Selects and formats the objects of one resource.
 pub(super) struct Selection<'a> {
     query: &'a Query<'a>,
-    request: &'a Asked,
+    request: &'a ResourceRequest,
     form: Form<'a>,
     order: Option<Order<'a>>,
     /// Fields that the selectors and the order look at.
@@ -64,7 +64,7 @@ impl<'a> Selection<'a> {
     /// Prepares the output for one resource.
     pub(super) fn new(
         query: &'a Query<'a>,
-        request: &'a Asked,
+        request: &'a ResourceRequest,
         form: Form<'a>,
         layout: &Layout<'_>,
         runs: &[Run<'_>],

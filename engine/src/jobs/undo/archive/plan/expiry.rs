@@ -107,11 +107,7 @@ impl Cut<'_> {
 
     /// Returns the folders that may have expired pieces.
     pub fn folders(&self) -> Vec<PathBuf> {
-        let old = self
-            .contents
-            .raft_index_before_each_wal_dir
-            .iter()
-            .filter(|after| self.is_expired(**after));
+        let old = self.contents.wal_dir_starts.iter().filter(|after| self.is_expired(**after));
         old.map(|after| self.run.folder_for_entries_after(*after)).collect()
     }
 

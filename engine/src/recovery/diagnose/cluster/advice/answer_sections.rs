@@ -2,7 +2,7 @@
 
 use super::{
     answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, MemberRole, QuorumAnswer},
-    context::{ComparedInput, Gathered, member_ids},
+    context::{AdviceContext, ComparedInput, member_ids},
     difference_findings::{is_reported_as_divergence, were_overruled},
     input_findings::revisions_behind_source,
 };
@@ -14,10 +14,10 @@ use crate::{
             cluster::{
                 choice::final_checks::CheckedRecoveryDecision,
                 comparison::{
-                    contents::Held,
+                    contents::UnsharedWrites,
                     divergence::DataDivergence,
                     facts::Facts,
-                    survey::{Alone, Quorum, Role},
+                    survey::{Quorum, Role, UnsharedEntries},
                 },
             },
         },
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Converts `quorum` into the section of the answer about the voters.
-pub(super) fn quorum_answer(context: &Gathered<'_>, quorum: &Quorum) -> QuorumAnswer {
+pub(super) fn quorum_answer(context: &AdviceContext<'_>, quorum: &Quorum) -> QuorumAnswer {
     let voters = || member_ids(&quorum.conf.voters);
     let Quorum {
         here: voters_among_inputs,
@@ -60,7 +60,7 @@ pub(super) fn quorum_answer(context: &Gathered<'_>, quorum: &Quorum) -> QuorumAn
 
 /// Returns one row for each input, snapshot files included.
 pub(super) fn member_rows(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<MemberAnswer> {
     let suspect_inputs =
@@ -77,7 +77,7 @@ pub(super) fn member_rows(
 /// input's own files, because the other inputs may show that the member has lost writes or must not
 /// be started.
 fn verdict_after_comparison(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
     suspect_inputs: &[InputIndex],
@@ -108,7 +108,7 @@ fn verdict_after_comparison(
 /// Returns the row for one input. `version`, `kubernetes`, `refused_by` and `rebuilt` need the
 /// opened files, so they are filled in later.
 fn member_row(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
     verdict: Option<Verdict>,
@@ -156,7 +156,7 @@ fn member_row(
 /// Returns a row for each pair of inputs whose keys differ. If just one of the two is known to have
 /// the right data, that one is `compared_with`.
 pub(super) fn key_difference_rows(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<DifferenceAnswer> {
     let divergence = decision.divergence.as_ref();
@@ -198,7 +198,7 @@ pub(super) fn key_difference_rows(
 /// Returns a row for each range of writes that one input has and another lacks: raft entries
 /// between data dirs, and revisions where a snapshot file is compared.
 pub(super) fn missing_write_rows(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
@@ -233,11 +233,11 @@ pub(super) fn missing_write_rows(
 
 /// Returns the row for raft `entries` that one input lacks, with the reason why it lacks them.
 fn missing_entries_row(
-    context: &Gathered<'_>,
-    entries: &Alone,
-    written_keys: &Held,
+    context: &AdviceContext<'_>,
+    entries: &UnsharedEntries,
+    written_keys: &UnsharedWrites,
 ) -> LackingAnswer {
-    let Alone { holding_input, lacking_input, .. } = *entries;
+    let UnsharedEntries { holding_input, lacking_input, .. } = *entries;
     let reason = if were_overruled(context, entries) {
         "overruled"
     } else if !context.is_single_timeline() {
@@ -259,11 +259,11 @@ fn missing_entries_row(
 
 /// Returns the row for the revisions that the input `newer` has and the input `older` lacks.
 fn missing_revisions_row(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     older: InputIndex,
     newer: InputIndex,
-    written_keys: &Held,
+    written_keys: &UnsharedWrites,
 ) -> LackingAnswer {
     let revision_of =
         |input: InputIndex| Some(context.facts.for_input(input)?.state.as_ref()?.revision);

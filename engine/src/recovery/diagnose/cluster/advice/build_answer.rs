@@ -5,7 +5,7 @@ use super::{
     answer_sections::{key_difference_rows, member_rows, missing_write_rows, quorum_answer},
     choice_reason::reason_for_choice,
     cluster_findings::findings_about_cluster,
-    context::{Gathered, has_damage},
+    context::{AdviceContext, has_damage},
     difference_findings::{missing_entry_findings, snapshot_findings},
     divergence_findings::summarize_divergence,
     input_findings::{findings_about_each_input, unreadable_input_finding},
@@ -36,7 +36,7 @@ use crate::{
 /// the result of checking the state chosen for recovery against the inputs, `user_options` is what
 /// the user passed, and `members_named_in_wals` are members that only the WALs may name.
 pub(crate) fn build_answer(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     members_named_in_wals: &[Member],
@@ -67,7 +67,7 @@ pub(crate) fn build_answer(
 
     let command_with_paths_as_typed =
         |task: &Task| context.command_line(&user_options.with_paths_as_typed(task, context.facts));
-    let with_typed_paths = Gathered { command: &command_with_paths_as_typed, ..*context };
+    let with_typed_paths = AdviceContext { command: &command_with_paths_as_typed, ..*context };
     // If one backup of a folder has every write, commands can name it instead of the folder.
     let single_input_has_every_write =
         is_single_input && decision.recovery.as_ref().is_some_and(Recovery::is_complete_and_intact);
@@ -93,7 +93,7 @@ pub(crate) fn build_answer(
             .recovery
             .clone()
             .map(|recovery| Recovery { initial_cluster, ..recovery }),
-        salvage: decision.newer_recovery_with_missing_data.clone(),
+        salvage: decision.newer_partial_recovery.clone(),
         recover_from: context.source.map(|recovery_source| context.path(recovery_source)),
         db_from: context.db_and_wal.map(|pair| context.path(pair.db_input)),
         reason: reason_for_choice(context, decision),
@@ -113,7 +113,7 @@ pub(crate) fn build_answer(
 }
 
 /// Returns the recovery source or, if none was chosen and there is only one input, that input.
-fn source_or_only_input<'g>(context: &'g Gathered<'_>) -> Option<&'g Facts> {
+fn source_or_only_input<'g>(context: &'g AdviceContext<'_>) -> Option<&'g Facts> {
     match context.facts {
         [only_input] => context.recovery_source().or(Some(only_input)),
         _ => context.recovery_source(),
@@ -123,7 +123,7 @@ fn source_or_only_input<'g>(context: &'g Gathered<'_>) -> Option<&'g Facts> {
 /// Returns the findings of the answer in the order in which they are shown. Those about unreadable
 /// inputs that may hold more data come first, and the recovery source's own come last.
 fn collect_findings(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Vec<Finding> {

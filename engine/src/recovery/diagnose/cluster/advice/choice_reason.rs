@@ -1,13 +1,13 @@
 //! Explains why an input was chosen for recovery.
 
-use super::context::{Gathered, has_db_but_no_wal};
+use super::context::{AdviceContext, has_db_but_no_wal};
 use crate::{
     base::finding::{counted, joined_with_and},
     recovery::{
         diagnose::cluster::{
             choice::{backup_standing::FileStanding, final_checks::CheckedRecoveryDecision},
             comparison::{
-                contents::Held,
+                contents::UnsharedWrites,
                 divergence::{DataDivergence, DivergenceEvidence},
                 facts::Facts,
             },
@@ -20,7 +20,7 @@ use crate::{
 /// `None` if none was chosen, if a single data dir left no choice, or if the last raft entry of the
 /// chosen data dir is unknown.
 pub(super) fn reason_for_choice(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Option<String> {
     let recovery_source = context.recovery_source()?;
@@ -60,7 +60,7 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
 /// Explains why a backup file was chosen: it is ahead of a data dir, the newer data is worse, or no
 /// input is newer.
 fn reason_for_choosing_backup(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> String {
     let comparison = context
@@ -70,7 +70,7 @@ fn reason_for_choosing_backup(
     if let Some(FileStanding {
         reference: compared_dir_index, ahead: writes_only_in_backup, ..
     }) = comparison
-        && let Some(Held { entries: revisions_ahead, .. }) = writes_only_in_backup
+        && let Some(UnsharedWrites { entries: revisions_ahead, .. }) = writes_only_in_backup
     {
         let data_dir = context.path(*compared_dir_index);
         return format!(
@@ -81,7 +81,7 @@ fn reason_for_choosing_backup(
 
     let has_newer_input =
         decision.recovery.as_ref().is_some_and(|it| it.highest_revision > it.revision);
-    if decision.newer_recovery_with_missing_data.is_some() {
+    if decision.newer_partial_recovery.is_some() {
         "it is consistent, whereas the newer data is incomplete".to_owned()
     } else if has_newer_input {
         "it is intact, and no other consistent data loses fewer writes".to_owned()
@@ -92,7 +92,10 @@ fn reason_for_choosing_backup(
 
 /// Explains why a data dir was chosen, by the last raft entry that its WAL or its db provides.
 /// Returns `None` if that entry is unknown.
-fn reason_for_choosing_data_dir(context: &Gathered<'_>, recovery_source: &Facts) -> Option<String> {
+fn reason_for_choosing_data_dir(
+    context: &AdviceContext<'_>,
+    recovery_source: &Facts,
+) -> Option<String> {
     let last_recoverable_entry = recovery_source.last_recoverable_entry()?;
     if let Some(wal_and_db) = context.db_and_wal {
         return Some(format!(

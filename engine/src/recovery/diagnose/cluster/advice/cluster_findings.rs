@@ -3,7 +3,7 @@
 use super::{
     answer::{VoterCounts, describe_voter_counts},
     cluster_id_mismatch::{cluster_id_mismatch_finding, voters_with_other_cluster_id},
-    context::Gathered,
+    context::AdviceContext,
     divergence_findings::findings_about_divergence,
     words::{FILES_ARE_CURRENT, describe_differing_keys},
 };
@@ -15,7 +15,7 @@ use crate::{
     recovery::{
         diagnose::cluster::{
             choice::final_checks::CheckedRecoveryDecision,
-            comparison::survey::{Kinship, Parting, Quorum},
+            comparison::survey::{HistorySplit, Kinship, Quorum},
         },
         input_index::{InputIndex, PerInput},
     },
@@ -24,7 +24,7 @@ use crate::{
 /// Reports that the inputs come from several clusters or timelines. If they come from one, reports
 /// problems with its cluster id, its members' data, its membership and its quorum.
 pub(super) fn findings_about_cluster(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -49,7 +49,7 @@ pub(super) fn findings_about_cluster(
 }
 
 fn several_clusters_finding(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     clusters: &[(ClusterId, Vec<InputIndex>)],
 ) -> Finding {
     let mut descriptions = Vec::new();
@@ -66,7 +66,7 @@ fn several_clusters_finding(
 }
 
 /// Reports that the two inputs of `fork` have the same cluster id but different histories.
-fn diverged_timelines_finding(context: &Gathered<'_>, fork: &Parting) -> Finding {
+fn diverged_timelines_finding(context: &AdviceContext<'_>, fork: &HistorySplit) -> Finding {
     let first_path = context.path(fork.one);
     let second_path = context.path(fork.other);
     let evidence = describe_fork(context, fork);
@@ -80,7 +80,7 @@ fn diverged_timelines_finding(context: &Gathered<'_>, fork: &Parting) -> Finding
 
 /// Returns the most precise evidence that two inputs are on different timelines: a raft index,
 /// differing keys, or a restore of only one of them.
-fn describe_fork(context: &Gathered<'_>, fork: &Parting) -> String {
+fn describe_fork(context: &AdviceContext<'_>, fork: &HistorySplit) -> String {
     if let Some(raft_index) = fork.at {
         return format!("their committed entries differ from index {raft_index} onwards");
     }
@@ -106,7 +106,7 @@ fn describe_fork(context: &Gathered<'_>, fork: &Parting) -> String {
 /// Returns a note that names the timeline whose files were modified last, or `None` if the file
 /// times do not tell the timelines apart.
 fn last_modified_timeline_note(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     timelines: &[Vec<InputIndex>],
 ) -> Option<Finding> {
     // A WAL that belongs to several timelines does not show which of them continued.
@@ -169,7 +169,7 @@ fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
 /// member is running or the inputs have every acknowledged write. Otherwise it is a warning,
 /// because the absent voters may have had later writes.
 fn missing_quorum_finding(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> Option<Finding> {

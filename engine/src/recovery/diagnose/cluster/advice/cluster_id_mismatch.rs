@@ -1,7 +1,7 @@
 //! Finds the nodes that were set up for one cluster, but with different tokens or lists of members.
 //! Each then has its own cluster id, and refuses the others.
 
-use super::context::{Gathered, member_ids};
+use super::context::{AdviceContext, member_ids};
 use crate::{
     base::{
         finding::{Code, Finding, Place},
@@ -33,7 +33,7 @@ pub(super) fn peer_urls(input: &Facts, id: MemberId) -> Option<&[String]> {
 /// voter's own dir is an input. A dir that ever had a leader is ignored, because it may just be a
 /// copy from before a restore.
 pub(super) fn dir_with_other_cluster_id<'g>(
-    context: &Gathered<'g>,
+    context: &AdviceContext<'g>,
     id: MemberId,
 ) -> Option<&'g Facts> {
     let recovery_source = context.recovery_source()?;
@@ -53,7 +53,7 @@ pub(super) fn dir_with_other_cluster_id<'g>(
 /// Returns the voters that cannot be running, because their nodes were set up with another cluster
 /// id than the chosen member. The list is empty unless the chosen member's WAL shows that it never
 /// had a leader.
-pub(super) fn voters_with_other_cluster_id(context: &Gathered<'_>) -> Vec<MemberId> {
+pub(super) fn voters_with_other_cluster_id(context: &AdviceContext<'_>) -> Vec<MemberId> {
     let cluster_never_formed = context.recovery_source().is_some_and(never_had_leader);
     if !cluster_never_formed {
         return Vec::new();
@@ -65,7 +65,7 @@ pub(super) fn voters_with_other_cluster_id(context: &Gathered<'_>) -> Vec<Member
 
 /// Returns a finding that lists each input's cluster id if some voter's node was set up with
 /// another cluster id than the chosen member, and otherwise `None`.
-pub(super) fn cluster_id_mismatch_finding(context: &Gathered<'_>) -> Option<Finding> {
+pub(super) fn cluster_id_mismatch_finding(context: &AdviceContext<'_>) -> Option<Finding> {
     let has_mismatch = member_ids(&context.membership().voters)
         .any(|id| dir_with_other_cluster_id(context, id).is_some());
     if !has_mismatch {

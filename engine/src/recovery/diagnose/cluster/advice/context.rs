@@ -13,10 +13,10 @@ use crate::{
             choice::backup_standing::FileStanding,
             comparison::{
                 baseline::LogOverlap,
-                contents::{Contents, Held},
+                contents::{Contents, UnsharedWrites},
                 facts::{Conf, Facts, LogFacts, StateFacts},
                 pair::Pair,
-                survey::{Alone, Quorum, Role, Standing, Survey},
+                survey::{Quorum, Role, Standing, Survey, UnsharedEntries},
             },
         },
         input_index::{InputIndex, PerInput},
@@ -25,7 +25,7 @@ use crate::{
 
 /// The facts, the comparisons and the chosen state, from which all advice is derived.
 #[derive(Clone, Copy)]
-pub struct Gathered<'g> {
+pub struct AdviceContext<'g> {
     /// The facts about each path.
     pub facts: &'g [Facts],
     /// The comparison of the logs.
@@ -39,7 +39,7 @@ pub struct Gathered<'g> {
     /// The comparison of the contents.
     pub contents: &'g Contents,
     /// The entries that one input has and another lacks, with the keys that they write.
-    pub missing_entries: &'g [(Alone, Held)],
+    pub missing_entries: &'g [(UnsharedEntries, UnsharedWrites)],
     /// The facts about the chosen state, if it was built by a replay, a repair or a join.
     pub rebuilt_state: Option<&'g Facts>,
     /// The relation of snapshot files to the chosen state.
@@ -134,7 +134,7 @@ pub(super) fn applied_index(state: &StateFacts) -> u64 {
     state.applied.unwrap_or(state.consistent_index)
 }
 
-impl<'g> Gathered<'g> {
+impl<'g> AdviceContext<'g> {
     /// Returns all inputs in order, each with the result of comparing its WAL.
     pub(super) fn inputs(&self) -> impl Iterator<Item = ComparedInput<'g>> + use<'g> {
         let results = self.survey.standings().iter().zip(self.log_overlaps);

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     etcdctl::{EtcdctlCommands, with_retries},
     step::{Step, step, with_condition},
     task::Task,
@@ -13,14 +13,14 @@ use crate::base::finding::Code;
 
 /// Returns whether the CORRUPT alarm is active in the data chosen for recovery. Other inputs are
 /// ignored, because a lagging member may not have seen the alarm being disarmed.
-pub(super) fn is_corrupt_alarm_active(context: &Gathered<'_>) -> bool {
+pub(super) fn is_corrupt_alarm_active(context: &AdviceContext<'_>) -> bool {
     context.recovery_source().is_some_and(|recovery_source| recovery_source.has(Code::Corrupt))
 }
 
 /// Returns the step that repeats the diagnosis with the data dirs of all voters, to find the member
 /// that caused a CORRUPT alarm. The command has placeholders for the missing dirs. Returns `None`
 /// if there is no such alarm or no voter is missing.
-pub(super) fn find_corrupt_member_step(context: &Gathered<'_>) -> Option<Step> {
+pub(super) fn find_corrupt_member_step(context: &AdviceContext<'_>) -> Option<Step> {
     let absent_voter_count = context.absent_voters().len();
     if !is_corrupt_alarm_active(context) || absent_voter_count == 0 {
         return None;
@@ -46,7 +46,10 @@ pub(super) fn find_corrupt_member_step(context: &Gathered<'_>) -> Option<Step> {
 /// Returns the step that disarms the CORRUPT alarm after the corrupt members are replaced. A voter
 /// whose data dir was not examined may be corrupt too, so the step then requires that it was
 /// replaced as well.
-pub(super) fn disarm_corrupt_alarm_step(context: &Gathered<'_>, etcdctl: &EtcdctlCommands) -> Step {
+pub(super) fn disarm_corrupt_alarm_step(
+    context: &AdviceContext<'_>,
+    etcdctl: &EtcdctlCommands,
+) -> Step {
     let why = format!(
         "disarm the CORRUPT alarm once all members are running. Until it is disarmed, the cluster \
          refuses reads and writes{}",

@@ -1,7 +1,7 @@
 //! The findings about data that one input has and another lacks.
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     words::{describe_differing_keys, key_list},
 };
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     recovery::diagnose::{
         cluster::{
             choice::{backup_standing::FileStanding, final_checks::CheckedRecoveryDecision},
-            comparison::{contents::Held, survey::Alone},
+            comparison::{contents::UnsharedWrites, survey::UnsharedEntries},
         },
         compare::Difference,
     },
@@ -19,7 +19,7 @@ use crate::{
 /// Returns a finding for each range of raft entries that one input has and another lacks, or that a
 /// WAL has and its own db lacks.
 pub(super) fn missing_entry_findings(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     // With a recovery, its check has found that it lacks no acknowledged write among these entries.
@@ -44,11 +44,11 @@ pub(super) fn missing_entry_findings(
 /// Says which input has `entries`, which lacks them, and which keys they write. If both are the
 /// same input, the entries are in its WAL but not in its db.
 fn describe_missing_entries(
-    context: &Gathered<'_>,
-    entries: &Alone,
-    written_keys: &Held,
+    context: &AdviceContext<'_>,
+    entries: &UnsharedEntries,
+    written_keys: &UnsharedWrites,
 ) -> String {
-    let Alone { holding_input, lacking_input, .. } = *entries;
+    let UnsharedEntries { holding_input, lacking_input, .. } = *entries;
     let is_same_input = holding_input == lacking_input;
     let path = context.path(holding_input);
     let holder = if is_same_input { format!("the WAL of {path}") } else { path };
@@ -75,7 +75,7 @@ fn describe_missing_entries(
 
 /// Whether the leader of a later term discarded `entries`, so that they were never acknowledged.
 /// Terms show this only if all inputs have one cluster and one timeline.
-pub(super) fn were_overruled(context: &Gathered<'_>, entries: &Alone) -> bool {
+pub(super) fn were_overruled(context: &AdviceContext<'_>, entries: &UnsharedEntries) -> bool {
     let discarded_range =
         context.input_at(entries.holding_input).and_then(|input| input.overlap.overruled);
     context.is_single_timeline() && discarded_range.is_some()
@@ -84,7 +84,7 @@ pub(super) fn were_overruled(context: &Gathered<'_>, entries: &Alone) -> bool {
 /// Reports how each snapshot file relates to the input that it was compared with, unless the
 /// findings about missing writes or diverged members cover it.
 pub(super) fn snapshot_findings(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let was_checked_for_lost_writes = decision.recovery.is_some();
@@ -125,8 +125,8 @@ fn snapshot_age_findings(
     reference_path: &str,
     snapshot: &FileStanding,
 ) -> Vec<Finding> {
-    let describe_writes = |writes: &Held| {
-        let Held { entries: revision_count, count: key_count, keys, .. } = writes;
+    let describe_writes = |writes: &UnsharedWrites| {
+        let UnsharedWrites { entries: revision_count, count: key_count, keys, .. } = writes;
         format!(
             "{}: {}{}",
             counted(*revision_count, "revision", "revisions"),
@@ -180,7 +180,11 @@ fn differing_snapshot_finding(
 
 /// Reports that a snapshot cannot be related to the input that it was compared with. This counts as
 /// damage if no input was chosen for recovery.
-fn unrelated_snapshot_finding(context: &Gathered<'_>, path: &str, reference_path: &str) -> Finding {
+fn unrelated_snapshot_finding(
+    context: &AdviceContext<'_>,
+    path: &str,
+    reference_path: &str,
+) -> Finding {
     let message = format!(
         "{path} and {reference_path} are from different clusters, or the cluster was restored \
          after the older input was written. A compaction has removed the revisions needed to \

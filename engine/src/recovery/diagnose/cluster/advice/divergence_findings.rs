@@ -1,7 +1,7 @@
 //! The summary and the findings about members that have diverged.
 
 use super::{
-    context::{Gathered, applied_index},
+    context::{AdviceContext, applied_index},
     words::describe_differing_keys,
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
 /// inputs if a quorum agrees against them. `general_summary` is the summary without the divergence,
 /// which is appended if the WAL settles the matter or an input was chosen anyway.
 pub(super) fn summarize_divergence(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: &DataDivergence,
     general_summary: &str,
 ) -> String {
@@ -60,7 +60,7 @@ pub(super) fn summarize_divergence(
 /// each differing pair if none is known to be right. Further findings say if the backups may be
 /// from different times, or if too few voters agree to decide.
 pub(super) fn findings_about_divergence(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: &DataDivergence,
 ) -> Vec<Finding> {
     let content_differs = |message| Finding::damage(Code::ContentDiffers, Place::File, message);
@@ -90,7 +90,10 @@ pub(super) fn findings_about_divergence(
 
 /// Returns a message for each wrong input, which compares it with the first correct one. If no
 /// input is known to be correct, returns a message for each pair that differs.
-fn describe_differing_inputs(context: &Gathered<'_>, divergence: &DataDivergence) -> Vec<String> {
+fn describe_differing_inputs(
+    context: &AdviceContext<'_>,
+    divergence: &DataDivergence,
+) -> Vec<String> {
     let mut messages = Vec::new();
     if let Some(&correct) = divergence.correct_inputs().first() {
         for wrong in divergence.wrong_inputs() {
@@ -122,7 +125,7 @@ fn describe_differing_inputs(context: &Gathered<'_>, divergence: &DataDivergence
 /// quorum or from the WAL. A backup file does not record which member it came from, so a quorum
 /// that involves backups is stated conditionally.
 fn explain_wrong_input(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: &DataDivergence,
     input_index: InputIndex,
 ) -> String {
@@ -150,7 +153,7 @@ fn explain_wrong_input(
 
 /// Says where two inputs are in the raft log, and which keys and auth revisions differ.
 fn describe_difference(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     first: InputIndex,
     second: InputIndex,
     difference: &Difference,
@@ -185,7 +188,7 @@ fn describe_difference(
 /// unknown. etcd rejects a write whose auth revision is lower than its own, so different auth
 /// revisions can be the cause of different keys.
 fn describe_auth_difference(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     first: InputIndex,
     second: InputIndex,
 ) -> Option<String> {

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::{Gathered, applied_index, has_recoverable_db},
+    context::{AdviceContext, applied_index, has_recoverable_db},
     etcdctl::{EtcdctlCommands, with_retries},
     node_commands::ClusterNodes,
     roster::MemberRoster,
@@ -28,7 +28,7 @@ use crate::{
 /// that they cannot be identified: no input is known to be wrong, a wrong input's member is
 /// unknown, or one member has both a right and a wrong input.
 pub(super) fn identify_diverged_members(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: &DataDivergence,
 ) -> Option<Vec<MemberId>> {
     let members = divergence.wrong_inputs().into_iter().map(|input| divergence.member_of(input));
@@ -53,14 +53,14 @@ pub(super) fn identify_diverged_members(
 }
 
 /// Returns the names of `members` for a message, joined with "and".
-pub(super) fn member_name_list(context: &Gathered<'_>, members: &[MemberId]) -> String {
+pub(super) fn member_name_list(context: &AdviceContext<'_>, members: &[MemberId]) -> String {
     let roster = MemberRoster::new(context);
     joined_with_and(&Vec::from_iter(members.iter().map(|id| roster.display_name(*id))))
 }
 
 /// Returns the data dir of the member `id` among the inputs, if any. A dir that a running etcd uses
 /// is preferred to a copy.
-fn data_dir_of<'g>(context: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+fn data_dir_of<'g>(context: &AdviceContext<'g>, id: MemberId) -> Option<&'g Facts> {
     let dirs = context.facts.iter().filter(|input| input.is_data_dir() && input.member == Some(id));
     let prefer_dir_in_use = |dir: &&Facts| dir.running;
     dirs.max_by_key(prefer_dir_in_use)
@@ -68,14 +68,14 @@ fn data_dir_of<'g>(context: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
 
 /// Returns whether the member `id` may be running: its data dir is in use, or is not among the
 /// inputs.
-pub(super) fn may_be_running(context: &Gathered<'_>, id: MemberId) -> bool {
+pub(super) fn may_be_running(context: &AdviceContext<'_>, id: MemberId) -> bool {
     data_dir_of(context, id).is_none_or(|dir| dir.running)
 }
 
 /// Returns a file name for a backup of the member `id`, made of its name and the highest raft index
 /// of any input. A later `doctor` run recognizes the member by this name. It differs from the names
 /// of all inputs, so none is overwritten.
-fn new_snapshot_file_name(context: &Gathered<'_>, id: MemberId) -> PathBuf {
+fn new_snapshot_file_name(context: &AdviceContext<'_>, id: MemberId) -> PathBuf {
     let name = MemberRoster::new(context).name(id);
     let states = context.facts.iter().filter_map(|input| input.state.as_ref());
     let highest_index = states.map(applied_index).max().unwrap_or(0);
@@ -143,7 +143,7 @@ pub(super) fn stop_diverged_steps(nodes: &ClusterNodes<'_>, members: &[MemberId]
 /// member that it is attributed to. A backup file does not record its member, and a wrong guess
 /// would have the user replace a healthy one.
 pub(super) fn add_snapshot_origin_condition(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: &DataDivergence,
     steps: &mut [Step],
 ) {
@@ -229,7 +229,7 @@ pub(super) fn save_stopped_member_task(data_dir: &Facts, output: PathBuf) -> Tas
 /// form a group, and the step compares one input from each of the first two groups. Returns `None`
 /// if there are fewer than two.
 pub(super) fn list_differing_keys_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: &DataDivergence,
 ) -> Option<Step> {
     let groups_with_equal_data = &divergence.inputs_grouped_by_data.groups;

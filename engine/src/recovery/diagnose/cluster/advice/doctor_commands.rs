@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{context::Gathered, task::Task};
+use super::{context::AdviceContext, task::Task};
 use crate::recovery::{
     diagnose::cluster::comparison::{facts::Facts, given::RecoverySettings},
     input_index::{InputIndex, PerInput},
@@ -10,7 +10,7 @@ use crate::recovery::{
 
 /// Returns the `doctor` command line for the inputs at `indexes`, with the WAL directories passed
 /// for them.
-pub(super) fn doctor_command(context: &Gathered<'_>, indexes: &[InputIndex]) -> String {
+pub(super) fn doctor_command(context: &AdviceContext<'_>, indexes: &[InputIndex]) -> String {
     let inputs: Vec<&Facts> =
         indexes.iter().filter_map(|index| context.facts.for_input(*index)).collect();
     let paths = inputs.iter().map(|input| input.path.clone()).collect();
@@ -18,7 +18,7 @@ pub(super) fn doctor_command(context: &Gathered<'_>, indexes: &[InputIndex]) -> 
     context.command_line(&Task::Doctor { paths, wal_dirs })
 }
 
-pub(super) fn doctor_command_for_all(context: &Gathered<'_>) -> String {
+pub(super) fn doctor_command_for_all(context: &AdviceContext<'_>) -> String {
     context.command_line(&Task::Doctor {
         paths: context.input_paths(),
         wal_dirs: context.given_wal_dirs(),
@@ -26,7 +26,10 @@ pub(super) fn doctor_command_for_all(context: &Gathered<'_>) -> String {
 }
 
 /// Returns the `doctor` command line for all inputs and `additional_file`.
-pub(super) fn doctor_command_with_file(context: &Gathered<'_>, additional_file: &Path) -> String {
+pub(super) fn doctor_command_with_file(
+    context: &AdviceContext<'_>,
+    additional_file: &Path,
+) -> String {
     let mut paths = context.input_paths();
     paths.push(additional_file.to_path_buf());
     context.command_line(&Task::Doctor { paths, wal_dirs: context.given_wal_dirs() })
@@ -35,7 +38,7 @@ pub(super) fn doctor_command_with_file(context: &Gathered<'_>, additional_file: 
 /// Returns a `doctor` task for the paths that the user passed. Where `replacement` returns a path
 /// for an input, that path is used instead.
 pub(super) fn doctor_task_with_replacements(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
     replacement: impl Fn(&Facts) -> Option<PathBuf>,
 ) -> Task {

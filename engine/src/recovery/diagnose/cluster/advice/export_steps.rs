@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     recover_command::recovery_output_name,
     step::{Step, step},
     task::Task,
@@ -15,7 +15,7 @@ use crate::{
 
 /// Adds the step that exports the v2 API keys of `recovery_source` to a JSON file, if it has any.
 pub(super) fn add_v2_export_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     recovery_source: &Facts,
     steps: &mut Vec<Step>,
 ) {
@@ -35,7 +35,7 @@ pub(super) fn add_v2_export_step(
 /// Adds the steps for a member whose db and WAL contain different data: save a snapshot by each
 /// recovery method, and then diagnose each snapshot. The user must decide which is correct.
 pub(super) fn add_db_wal_conflict_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     recovery_source: &Facts,
     steps: &mut Vec<Step>,
 ) {

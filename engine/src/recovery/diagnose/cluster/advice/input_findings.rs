@@ -1,7 +1,7 @@
 //! The findings about single inputs, most of which only a comparison with the others reveals.
 
 use super::{
-    context::{ComparedInput, Gathered, has_db_but_no_wal, is_startable},
+    context::{AdviceContext, ComparedInput, has_db_but_no_wal, is_startable},
     roster::MemberRoster,
     words::key_list,
 };
@@ -9,11 +9,11 @@ use crate::{
     base::finding::{Code, Finding, Place, counted, describe_range},
     recovery::diagnose::cluster::comparison::{
         facts::Facts,
-        survey::{Discount, Role},
+        survey::{DistrustReason, Role},
     },
 };
 
-pub(super) fn findings_about_each_input(context: &Gathered<'_>) -> Vec<Finding> {
+pub(super) fn findings_about_each_input(context: &AdviceContext<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for input in context.inputs() {
         findings.extend(unreadable_input_finding(input.facts));
@@ -33,7 +33,7 @@ pub(super) fn unreadable_input_finding(input: &Facts) -> Option<Finding> {
 
 /// Says which cluster or member a db without a WAL belongs to, as far as the other inputs show it.
 /// Only a WAL records these ids.
-fn db_without_wal_finding(context: &Gathered<'_>, input: &Facts) -> Option<Finding> {
+fn db_without_wal_finding(context: &AdviceContext<'_>, input: &Facts) -> Option<Finding> {
     let path = input.path.display();
     if input.is_of_other_cluster {
         let message = format!(
@@ -74,13 +74,13 @@ fn forced_new_cluster_finding(input: &Facts) -> Option<Finding> {
 
 /// Explains why the WAL of `input` is distrusted, if it is or may be an outdated copy. It counts as
 /// damage if the member has lost votes or entries, because starting it could lose writes.
-fn outdated_copy_finding(context: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+fn outdated_copy_finding(context: &AdviceContext<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let reason_for_distrust = input.standing.discount?;
     let path = input.facts.path.display();
     let member = input.facts.member.map(|id| id.to_string()).unwrap_or_default();
 
     match reason_for_distrust {
-        Discount::Older(newer_copy) if context.is_single_timeline() => {
+        DistrustReason::Older(newer_copy) if context.is_single_timeline() => {
             let message = format!(
                 "{path} and {} are data dirs of the same member ({member}). {path} is not newer, \
                  so it is ignored",
@@ -88,7 +88,7 @@ fn outdated_copy_finding(context: &Gathered<'_>, input: ComparedInput<'_>) -> Op
             );
             Some(Finding::note(Code::OlderCopy, Place::File, message))
         }
-        Discount::Doubtful(damaged_copy) => {
+        DistrustReason::Doubtful(damaged_copy) => {
             let message = format!(
                 "{path} is ignored because {} is a damaged data dir of the same member ({member}) \
                  and may be newer",
@@ -96,7 +96,7 @@ fn outdated_copy_finding(context: &Gathered<'_>, input: ComparedInput<'_>) -> Op
             );
             Some(Finding::warning(Code::OlderCopy, Place::File, message))
         }
-        Discount::Forgetful => {
+        DistrustReason::Forgetful => {
             let message = format!(
                 "{path} is missing votes or entries that this member ({member}) once had, \
                  according to the other WALs. Either this data dir is an older copy, or etcd was \
@@ -105,7 +105,7 @@ fn outdated_copy_finding(context: &Gathered<'_>, input: ComparedInput<'_>) -> Op
             );
             Some(Finding::damage(Code::RolledBack, Place::File, message))
         }
-        Discount::RolledBack => {
+        DistrustReason::RolledBack => {
             let last_index = input.facts.log.as_ref().map_or(0, |log| log.last().index);
             let commit_index = context.quorum().map_or(0, |quorum| quorum.committed);
             let message = format!(
@@ -118,12 +118,15 @@ fn outdated_copy_finding(context: &Gathered<'_>, input: ComparedInput<'_>) -> Op
         }
         // Copies on different timelines do not supersede each other, and a damaged WAL has findings
         // of its own.
-        Discount::Older(_) | Discount::Log => None,
+        DistrustReason::Older(_) | DistrustReason::Log => None,
     }
 }
 
 /// Returns a note on the entries in the WAL of `input` that the leader of a later term discarded.
-fn discarded_entries_note(context: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+fn discarded_entries_note(
+    context: &AdviceContext<'_>,
+    input: ComparedInput<'_>,
+) -> Option<Finding> {
     let (first_index, last_index) = input.overlap.overruled?;
     let discarded =
         context.missing_entries.iter().find(|(entries, _)| entries.holding_input == input.index);
@@ -142,7 +145,7 @@ fn discarded_entries_note(context: &Gathered<'_>, input: ComparedInput<'_>) -> O
 
 /// Returns a note on how far a data dir is behind the chosen state, and whether its member will
 /// catch up.
-fn lagging_member_note(context: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+fn lagging_member_note(context: &AdviceContext<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let entries_behind = input.overlap.behind?;
     if entries_behind == 0 || context.source == Some(input.index) || input.facts.is_backup_file {
         return None;
@@ -178,7 +181,7 @@ fn lagging_member_note(context: &Gathered<'_>, input: ComparedInput<'_>) -> Opti
 /// if the input has entries that a later leader did not have, which makes the revisions
 /// incomparable.
 pub(super) fn revisions_behind_source(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     input: ComparedInput<'_>,
 ) -> Option<i64> {
     let was_wal_compared_with_source = input.overlap.behind.is_some();

@@ -1,7 +1,7 @@
 //! Selects the members that keep their data dirs.
 
 use super::{
-    context::{Gathered, is_startable, member_ids},
+    context::{AdviceContext, is_startable, member_ids},
     roster::MemberRoster,
 };
 use crate::{
@@ -21,7 +21,7 @@ impl IntactMembers {
     /// Selects the members that keep their data dirs: the intact voters and the learners that can
     /// start, except for the members in `excluded_as_diverged`, whose data has diverged.
     pub(super) fn new(
-        context: &Gathered<'_>,
+        context: &AdviceContext<'_>,
         quorum: &Quorum,
         excluded_as_diverged: &[MemberId],
     ) -> Self {
@@ -38,14 +38,14 @@ impl IntactMembers {
 
     /// Returns those of these intact members that have a data dir among the inputs and are not
     /// running, so a step must start them.
-    pub(super) fn stopped(&self, context: &Gathered<'_>) -> Vec<MemberId> {
+    pub(super) fn stopped(&self, context: &AdviceContext<'_>) -> Vec<MemberId> {
         let is_stopped =
             |id: &MemberId| startable_data_dir(context, *id).is_some_and(|dir| !dir.running);
         self.voters.iter().chain(&self.learners).copied().filter(is_stopped).collect()
     }
 
     /// Whether a step must start one of these members.
-    pub(super) fn has_stopped_member(&self, context: &Gathered<'_>) -> bool {
+    pub(super) fn has_stopped_member(&self, context: &AdviceContext<'_>) -> bool {
         !self.stopped(context).is_empty()
     }
 
@@ -56,13 +56,16 @@ impl IntactMembers {
 
     /// Returns the client URLs of each voter. Learners are left out, because they refuse most
     /// requests.
-    pub(super) fn client_urls(&self, context: &Gathered<'_>) -> Vec<Vec<String>> {
+    pub(super) fn client_urls(&self, context: &AdviceContext<'_>) -> Vec<Vec<String>> {
         MemberRoster::new(context).client_urls(&self.voters)
     }
 }
 
 /// Returns the data dir on which the member `id` can be started, perhaps after damaged files are
 /// moved away.
-pub(super) fn startable_data_dir<'g>(context: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+pub(super) fn startable_data_dir<'g>(
+    context: &AdviceContext<'g>,
+    id: MemberId,
+) -> Option<&'g Facts> {
     context.trusted_dirs_of(&[id]).into_iter().map(|dir| dir.facts).find(|dir| is_startable(dir))
 }

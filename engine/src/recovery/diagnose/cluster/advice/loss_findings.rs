@@ -1,7 +1,7 @@
 //! Turns the ledger, which says for each input file whether its writes are recovered, into
 //! findings. Each loss is reported once.
 
-use super::context::Gathered;
+use super::context::AdviceContext;
 use crate::{
     base::finding::{
         Code, Finding, Place, comma_list_up_to, counted, describe_range, joined_with_and,
@@ -23,12 +23,12 @@ const MAX_LISTED_PATHS: usize = 5;
 /// newer salvageable data, and from each state that the user could choose instead. Also warns
 /// against starting data dirs from another timeline.
 pub(super) fn findings_about_losses(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = decision.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
 
-    if let Some(salvage) = &decision.newer_recovery_with_missing_data {
+    if let Some(salvage) = &decision.newer_partial_recovery {
         let describe_missing_part = |hole: &Finding| {
             format!(
                 "the newest data (revision {}) is incomplete: {}",

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::Gathered,
+    context::AdviceContext,
     distribution_steps::KubernetesDistribution,
     export_steps::{add_db_wal_conflict_steps, add_v2_export_step},
     node_commands::ClusterNodes,
@@ -125,7 +125,7 @@ enum StepPriority {
 /// Returns what the user must confirm before creating a new cluster, because the old one or better
 /// data may still exist. Only the first condition that applies is returned.
 fn new_cluster_condition(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     recovery_source: &Facts,
     old_cluster: OldCluster,
@@ -190,7 +190,7 @@ fn new_cluster_condition(
 /// Returns a clause that adds "quorum is lost" to the condition for creating a new cluster, because
 /// voters that are not among the inputs may still be running. The text is empty if no voter is
 /// missing or there is only one.
-pub(super) fn quorum_lost_clause(context: &Gathered<'_>) -> String {
+pub(super) fn quorum_lost_clause(context: &AdviceContext<'_>) -> String {
     match context.membership().voters.len() {
         voters if voters > 1 && missing_voter_count(context) > 0 => {
             format!(", and too few of the {voters} voters are left for quorum")
@@ -208,7 +208,7 @@ pub(super) fn key_count_clause(recovery: &Recovery) -> String {
 /// Returns the condition to show when one restored member's WAL is replayed on the db of another
 /// data dir that has no entry after the restore. Such a WAL fits any freshly restored db, but gives
 /// correct data only if both came from the same backup. Returns `None` in all other cases.
-fn same_backup_condition(context: &Gathered<'_>) -> Option<String> {
+fn same_backup_condition(context: &AdviceContext<'_>) -> Option<String> {
     let wal_and_db = context.db_and_wal?;
     let wal_input = context.facts.for_input(wal_and_db.wal_input)?;
     let db_input = context.facts.for_input(wal_and_db.db_input)?;
@@ -237,7 +237,7 @@ fn same_backup_condition(context: &Gathered<'_>) -> Option<String> {
 /// Counts the voters whose node has no data dir among the inputs. Without a membership from a raft
 /// log, each data dir is assumed to be one voter, and backups alone give 0, because they say
 /// nothing about the nodes.
-fn missing_voter_count(context: &Gathered<'_>) -> usize {
+fn missing_voter_count(context: &AdviceContext<'_>) -> usize {
     let voters_with_data_dir = match context.quorum() {
         Some(quorum) if !quorum.conf.voters.is_empty() => {
             let voters_among_inputs = quorum.here.len();
@@ -316,7 +316,7 @@ impl NewClusterPlan<'_> {
     /// Names the recovered data by its revision. If a salvage is offered too, the number of keys is
     /// added, so that the user can compare the two.
     fn describe_data(&self) -> String {
-        let is_salvage_offered_too = self.decision.newer_recovery_with_missing_data.is_some();
+        let is_salvage_offered_too = self.decision.newer_partial_recovery.is_some();
         let key_count_for_comparison =
             if is_salvage_offered_too { key_count_clause(self.recovery) } else { String::new() };
         format!("the data at revision {}{key_count_for_comparison}", self.recovery.revision)
@@ -534,7 +534,7 @@ impl NewClusterPlan<'_> {
 }
 
 /// Returns what the user must do on the old nodes before the first new member starts.
-fn preparations_for_first_start(context: &Gathered<'_>) -> Vec<&'static str> {
+fn preparations_for_first_start(context: &AdviceContext<'_>) -> Vec<&'static str> {
     let mut actions = vec![
         "stop etcd on every node of the old cluster",
         "move the old data dir away on every node",
@@ -550,7 +550,7 @@ fn preparations_for_first_start(context: &Gathered<'_>) -> Vec<&'static str> {
 /// Returns sentences to append to a step, one for each way in which the new cluster's members
 /// differ from the old ones. The text is empty if they are the same.
 fn describe_membership_changes(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> String {
     let mut sentences = String::new();

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     corrupt_alarm_steps::find_corrupt_member_step,
     doctor_commands::{
         doctor_command, doctor_command_for_all, doctor_command_with_file,
@@ -42,7 +42,7 @@ use crate::{
 /// split off. `members_named_in_wals` are the members recorded in the WALs, which the dbs may not
 /// list.
 pub(super) fn plan_next_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     members_named_in_wals: &[Member],
@@ -125,7 +125,7 @@ pub(super) fn plan_next_steps(
 
 /// Returns the step that checks the whole data dir, if an input is only its `snap/db` file.
 fn enclosing_data_dir_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let enclosing_data_dir =
@@ -142,7 +142,7 @@ fn enclosing_data_dir_step(
 
 /// Returns a `doctor` step for each cluster, if the inputs belong to several.
 fn check_each_cluster_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<Step> {
     let Kinship::Clusters(clusters) = context.survey.kinship() else { return Vec::new() };
@@ -154,7 +154,7 @@ fn check_each_cluster_steps(
 
 /// Returns the `doctor` step for the `members` of the cluster `id`, with any backup that they need.
 fn check_cluster_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     id: ClusterId,
     members: &[InputIndex],
@@ -169,7 +169,7 @@ fn check_cluster_step(
 /// Returns the backup files that a recovery of `members` uses in addition to them. A member that
 /// has lost its db needs the backup on which its WAL can be replayed.
 fn backups_needed_to_recover(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     members: &[InputIndex],
 ) -> Vec<InputIndex> {
@@ -189,7 +189,7 @@ fn backups_needed_to_recover(
 /// Returns a `doctor` step for each state that the user can choose, and for each of the `timelines`
 /// whose inputs no such state covers.
 fn check_each_timeline_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     timelines: &[Vec<InputIndex>],
 ) -> Vec<Step> {
@@ -215,7 +215,7 @@ fn check_each_timeline_steps(
 /// For one stopped, intact voter of two, it may first ask for the other data dir, because the two
 /// together may need no new cluster.
 pub(super) fn steps_for_copied_data_dir(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     manual_steps: &[Step],
 ) -> Vec<Step> {
     let mut steps = unknown_node_advice(manual_steps);
@@ -244,7 +244,7 @@ pub(super) fn steps_for_copied_data_dir(
 
 /// Returns the step that finds the process with a lock on a db, or `None` if no input has such a
 /// finding.
-fn db_lock_step(context: &Gathered<'_>) -> Option<Step> {
+fn db_lock_step(context: &AdviceContext<'_>) -> Option<Step> {
     if !context.has_finding(Code::DbLocked) {
         return None;
     }
@@ -256,7 +256,10 @@ fn db_lock_step(context: &Gathered<'_>) -> Option<Step> {
 
 /// Returns the step that repeats the check on the data dir inside an input, or `None` if no input
 /// merely contains a data dir.
-fn nested_data_dir_step(context: &Gathered<'_>, user_options: &RecoverySettings) -> Option<Step> {
+fn nested_data_dir_step(
+    context: &AdviceContext<'_>,
+    user_options: &RecoverySettings,
+) -> Option<Step> {
     let has_nested_data_dir = context.facts.iter().any(|input| input.inside.is_some());
     if !has_nested_data_dir {
         return None;
@@ -271,7 +274,10 @@ fn nested_data_dir_step(context: &Gathered<'_>, user_options: &RecoverySettings)
 /// recovered state lacks or may lack. Such an archive records a cluster's writes as
 /// they happen, and begins a new timeline when the cluster is rolled back. The user needs the
 /// earlier one if the rollback was a mistake.
-fn earlier_timeline_steps(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> Vec<Step> {
+fn earlier_timeline_steps(
+    context: &AdviceContext<'_>,
+    decision: &CheckedRecoveryDecision,
+) -> Vec<Step> {
     let input_reports = decision.recovery.iter().flat_map(|recovery| &recovery.ledger);
     let timelines = input_reports.filter(|report| {
         let was_read_as_input = report.origin == ReportedFileOrigin::InputItself;

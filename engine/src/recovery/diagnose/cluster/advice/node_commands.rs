@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     distribution_steps::KubernetesDistribution,
     step::{Step, step},
     task::{NodeAction, Task},
@@ -29,7 +29,7 @@ pub(super) fn is_bitnami(inputs: &[Facts]) -> bool {
 /// Knows how etcd is run on the nodes of the cluster, and builds the steps that stop, start or
 /// replace a member there.
 pub(super) struct ClusterNodes<'n> {
-    pub context: &'n Gathered<'n>,
+    pub context: &'n AdviceContext<'n>,
     /// The settings from one node's unit file or manifest, if these are known.
     pub launch_settings: Option<&'n NodeLaunchSettings>,
     distribution: Option<KubernetesDistribution>,
@@ -39,7 +39,10 @@ pub(super) struct ClusterNodes<'n> {
 impl<'n> ClusterNodes<'n> {
     /// Detects from the inputs how etcd is run: by k3s or RKE2, in Bitnami containers, or directly.
     /// `launch_settings` come from one node's unit file or manifest, if these are known.
-    pub fn new(context: &'n Gathered<'n>, launch_settings: Option<&'n NodeLaunchSettings>) -> Self {
+    pub fn new(
+        context: &'n AdviceContext<'n>,
+        launch_settings: Option<&'n NodeLaunchSettings>,
+    ) -> Self {
         let distribution = KubernetesDistribution::detect(context.facts);
         let are_bitnami_containers = is_bitnami(context.facts);
         Self { context, launch_settings, distribution, are_bitnami_containers }

@@ -1,7 +1,7 @@
 //! The steps that make a started cluster accept writes again after it ran out of space.
 
 use super::{
-    context::{Gathered, is_startable},
+    context::{AdviceContext, is_startable},
     corrupt_alarm_steps::is_corrupt_alarm_active,
     etcdctl::{EtcdctlCommands, with_retries},
     node_commands::ClusterNodes,
@@ -74,7 +74,7 @@ pub(super) fn add_clear_nospace_steps(
 /// compact. They also wait if a later step starts stopped members, because each of those must be
 /// defragmented too.
 pub(super) fn should_clear_nospace_first(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> bool {
     let will_start_members = context.has_intact_quorum()

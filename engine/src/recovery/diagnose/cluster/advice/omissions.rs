@@ -1,7 +1,7 @@
 //! Finds the *omissions* of a recovery: what it loses or cannot vouch for, even if it has every
 //! write in the inputs' dbs and WALs.
 
-use super::context::{ComparedInput, Gathered};
+use super::context::{AdviceContext, ComparedInput};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::ids::MemberId,
@@ -22,7 +22,7 @@ const LOST_WAL_END_CODES: [Code; 4] =
 /// Returns warnings about v2 keys that are not recovered, WALs that have lost their end, and a
 /// CORRUPT alarm. `recovered` is the data that was chosen among the `examined` inputs.
 pub(in crate::recovery::diagnose::cluster) fn find_omissions(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     examined: &[Examined],
     recovered: Option<&Opened>,
 ) -> Vec<Finding> {
@@ -72,14 +72,14 @@ fn wal_ends_before_db(dir: &Facts) -> bool {
 
 /// Whether the recovery source has a WAL that has not lost its end. If so, a member with a shorter
 /// WAL is no worse than one that was not given.
-fn source_has_complete_wal(context: &Gathered<'_>) -> bool {
+fn source_has_complete_wal(context: &AdviceContext<'_>) -> bool {
     let source = context.recovery_source();
     source.is_some_and(|source| source.log.is_some() && lost_wal_end(source).is_none())
 }
 
 /// Whether every possible quorum includes a voter whose complete WAL is among the inputs. If so,
 /// the lost end of any other WAL had no acknowledged write of its own.
-fn complete_wals_cover_quorums(context: &Gathered<'_>) -> bool {
+fn complete_wals_cover_quorums(context: &AdviceContext<'_>) -> bool {
     let Some(quorum) = context.quorum().filter(|quorum| quorum.complete) else { return false };
     let is_complete =
         |input: &ComparedInput<'_>| input.has_trusted_wal() && lost_wal_end(input.facts).is_none();
@@ -90,7 +90,7 @@ fn complete_wals_cover_quorums(context: &Gathered<'_>) -> bool {
 }
 
 /// Whether a quorum of the voters has the same data as the source of the recovery.
-fn agrees_with_quorum(context: &Gathered<'_>) -> bool {
+fn agrees_with_quorum(context: &AdviceContext<'_>) -> bool {
     let (Some(quorum), Some(source)) = (context.quorum(), context.source) else {
         return false;
     };
@@ -106,7 +106,7 @@ fn agrees_with_quorum(context: &Gathered<'_>) -> bool {
 
 /// Returns a warning if a CORRUPT alarm in the `recovered` db names the member that the data comes
 /// from. If it is unclear which member is meant, warns unless a quorum has the same data.
-fn corrupt_alarm_omission(context: &Gathered<'_>, recovered: &Opened) -> Option<Finding> {
+fn corrupt_alarm_omission(context: &AdviceContext<'_>, recovered: &Opened) -> Option<Finding> {
     let source = context.recovery_source()?;
     let alarms = small::alarms(&Store::new(recovered.database().ok()?)).ok()?.records;
     let sender_of_backup = || recovered.unpacked()?.manifest.as_ref()?.facts.member_id;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     divergence_steps::list_differing_keys_step,
     recover_command::{RestoredWithBumpFlag, recover_task, recovery_output_name},
     step::{Step, step, step_with_loss_warning},
@@ -30,7 +30,7 @@ const SUFFIX_FOR_REPEATED_RECOVERY: &str = "-settled";
 /// `is_loss_unproven` means that the verdict reports a possible but unproven loss. At least one
 /// step is then returned, provided that there is data to recover.
 pub(super) fn possible_loss_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     is_loss_unproven: bool,
@@ -67,7 +67,7 @@ pub(super) fn possible_loss_steps(
 
 /// Builds the steps for files whose writes the ledger can neither find nor show to be missing.
 struct PossibleLossAdvisor<'d> {
-    context: &'d Gathered<'d>,
+    context: &'d AdviceContext<'d>,
     recovery: &'d Recovery,
     user_options: &'d RecoverySettings,
     /// The paths as the user typed them. Each can yield several inputs.
@@ -216,10 +216,9 @@ impl PossibleLossAdvisor<'_> {
     /// them as a possible loss, and no argument can exclude them. A segment that suggests damage to
     /// the recovered data stays.
     fn move_segments_step(&self) -> Option<Step> {
-        let unrelated_wals =
-            self.inconclusive_reports(ReportedFileOrigin::UnusedFileInDataDir).filter(|report| {
-                report.part == LedgerPart::Wal && !report.shares_raft_log_with_recovered_data()
-            });
+        let unrelated_wals = self
+            .inconclusive_reports(ReportedFileOrigin::UnusedFileInDataDir)
+            .filter(|report| report.part == LedgerPart::Wal && !report.shares_raft_log());
         // An entry of an archive cannot be moved.
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
         let paths: Vec<&str> = unrelated_wals

@@ -5,7 +5,7 @@ use std::{hash::Hasher as _, path::PathBuf};
 use siphasher::sip::SipHasher13;
 
 use super::{
-    context::{Gathered, needs_other_etcd_version},
+    context::{AdviceContext, needs_other_etcd_version},
     distribution_steps::KubernetesDistribution,
     task::Task,
 };
@@ -35,7 +35,7 @@ const ROOT_UID: u32 = 0;
 /// Returns the `recover` task for all inputs. It writes data dirs below `output_name`, owned like
 /// the old one, or for k3s and RKE2 a snapshot whose revision is raised by `new_cluster_bump`.
 pub(super) fn recover_task(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
     restored_with_bump_flag: RestoredWithBumpFlag,
     output_name: &str,
@@ -77,7 +77,7 @@ pub(super) fn recover_task(
 
 /// Returns the user and group ids of the old data dir, for [`Task::Recover`]. Returns `None` unless
 /// this process runs as root and the dir belongs to another user.
-fn data_dir_owner_to_preserve(context: &Gathered<'_>) -> Option<(u32, u32)> {
+fn data_dir_owner_to_preserve(context: &AdviceContext<'_>) -> Option<(u32, u32)> {
     let inputs = context.recovery_source().into_iter().chain(context.facts);
     let metadata = inputs
         .filter(|input| input.is_data_dir())
@@ -104,7 +104,7 @@ fn wal_dir_argument(input: &Facts) -> Option<PathBuf> {
 /// Returns the base name for the outputs of a recovery from `recovery_source`, as
 /// `recovered-REVISION-HASH`. The hash covers the cluster id, the last WAL entry and the revision,
 /// so the name is stable for the same data and differs from that of other recoveries.
-pub(super) fn recovery_output_name(context: &Gathered<'_>, recovery_source: &Facts) -> String {
+pub(super) fn recovery_output_name(context: &AdviceContext<'_>, recovery_source: &Facts) -> String {
     let mut hasher = SipHasher13::new();
     let cluster = recovery_source.cluster.or(context.facts.iter().find_map(|input| input.cluster));
     hasher.write_u64(cluster.map_or(0, |id| id.0));

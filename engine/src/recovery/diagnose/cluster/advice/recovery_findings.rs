@@ -1,6 +1,6 @@
 //! The findings about the data that was chosen for recovery.
 
-use super::context::Gathered;
+use super::context::AdviceContext;
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     recovery::diagnose::cluster::{
@@ -15,7 +15,7 @@ use crate::{
 /// Reports what prevents a recovery, and warns if the recovered data exceeds the quota or rests on
 /// an assumption about an earlier restore.
 pub(super) fn findings_about_recovery(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Vec<Finding> {
@@ -36,7 +36,7 @@ pub(super) fn findings_about_recovery(
 /// Returns the finding about an ambiguous restore, or about a store that is unexpectedly empty.
 /// Other obstacles get no finding here.
 fn obstacle_finding(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     obstacle: &RecoveryObstacle,
     chosen_path: &str,
 ) -> Option<Finding> {

@@ -4,7 +4,7 @@
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::{
-        ComparedInput, Gathered, files_to_move_before_start, is_startable, member_ids,
+        AdviceContext, ComparedInput, files_to_move_before_start, is_startable, member_ids,
         needs_other_etcd_version,
     },
     corrupt_alarm_steps::is_corrupt_alarm_active,
@@ -39,7 +39,7 @@ const IF_OTHERS_RUN: &str = "only if the other members still run";
 
 /// The cluster that stopped members may rejoin, with the last membership that the files show.
 pub(super) struct ClusterToRejoin<'r> {
-    context: &'r Gathered<'r>,
+    context: &'r AdviceContext<'r>,
     nodes: &'r ClusterNodes<'r>,
     roster: MemberRoster,
     membership: Conf,
@@ -79,7 +79,7 @@ impl<'r> ClusterToRejoin<'r> {
             let has_data = facts.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
             let must_rejoin_after_wipe = facts.is_wiped();
             is_stopped_data_dir
-                && !input.standing.has_newer_dir_of_same_member()
+                && !input.standing.has_newer_copy()
                 && (has_data || must_rejoin_after_wipe)
         })
     }

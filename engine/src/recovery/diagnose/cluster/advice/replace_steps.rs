@@ -2,7 +2,7 @@
 
 use super::{
     cluster_id_mismatch::dir_with_other_cluster_id,
-    context::{Gathered, has_db_but_no_wal, member_ids, needs_other_etcd_version},
+    context::{AdviceContext, has_db_but_no_wal, member_ids, needs_other_etcd_version},
     distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     intact_members::IntactMembers,
@@ -44,7 +44,7 @@ pub(super) fn add_replacement_steps(
 
 /// Returns the input that the node of member `id` uses as its data dir: the member's own, one that
 /// was set up with another cluster id, or a wiped one.
-fn old_data_dir_of<'g>(context: &'g Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+fn old_data_dir_of<'g>(context: &'g AdviceContext<'g>, id: MemberId) -> Option<&'g Facts> {
     context
         .data_dirs()
         .find(|dir| dir.member == Some(id))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::context::{Gathered, member_ids};
+use super::context::{AdviceContext, member_ids};
 use crate::{
     base::{
         collections::{CollectTree, StableSort, set_of},
@@ -46,7 +46,7 @@ pub(crate) struct NewClusterMembers {
 
 impl MemberRoster {
     /// Collects the names and URLs of all members that the inputs' dbs list.
-    pub(crate) fn new(context: &Gathered<'_>) -> Self {
+    pub(crate) fn new(context: &AdviceContext<'_>) -> Self {
         Self::with_wal_members(context, &[])
     }
 
@@ -54,7 +54,7 @@ impl MemberRoster {
     /// precedence, other inputs fill in what it lacks, and `members_named_in_wals` adds members
     /// that only a WAL names. Names and URLs that cannot be used in a command are dropped.
     pub(super) fn with_wal_members(
-        context: &Gathered<'_>,
+        context: &AdviceContext<'_>,
         members_named_in_wals: &[Member],
     ) -> Self {
         let mut members = merge_members_of_dbs(context);
@@ -129,7 +129,7 @@ impl MemberRoster {
     /// which of them vote, and which are known to have run.
     pub(crate) fn collect_old_membership(
         &self,
-        context: &Gathered<'_>,
+        context: &AdviceContext<'_>,
         decision: &CheckedRecoveryDecision,
     ) -> OldMembership {
         let voters_in_wal = self.reliable_wal_voters(context, decision);
@@ -153,7 +153,7 @@ impl MemberRoster {
             let proposers = voters_in_wal.iter().filter(|id| has_proposed_entry(wal, **id));
             old_membership.members_known_to_have_run.extend(proposers);
             // A starting member proposes its name and URLs, after the entry that added it.
-            old_membership.members_whose_start_would_be_in_wal.extend(last_added_voters(wal));
+            old_membership.members_covered_by_wal.extend(last_added_voters(wal));
         }
         old_membership
     }
@@ -163,7 +163,7 @@ impl MemberRoster {
     /// source.
     fn reliable_wal_voters(
         &self,
-        context: &Gathered<'_>,
+        context: &AdviceContext<'_>,
         decision: &CheckedRecoveryDecision,
     ) -> Vec<MemberId> {
         let Some(quorum) = context.quorum() else { return Vec::new() };
@@ -184,7 +184,7 @@ impl MemberRoster {
     /// Decides which members a recovered cluster has. Returns the names and URLs to use in its
     /// commands, and the ids of those members.
     pub(crate) fn decide_new_cluster_members(
-        context: &Gathered<'_>,
+        context: &AdviceContext<'_>,
         decision: &CheckedRecoveryDecision,
     ) -> NewClusterMembers {
         let mut roster = Self::new(context);
@@ -224,7 +224,7 @@ impl MemberRoster {
 
 /// Merges the member lists of all dbs. The recovery source comes first, and each later db only adds
 /// members and fills in empty names and URLs.
-fn merge_members_of_dbs(context: &Gathered<'_>) -> BTreeMap<MemberId, Member> {
+fn merge_members_of_dbs(context: &AdviceContext<'_>) -> BTreeMap<MemberId, Member> {
     let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
     let recovery_source = context.recovery_source().into_iter();
     for state in recovery_source.chain(context.facts).filter_map(|input| input.state.as_ref()) {
@@ -293,7 +293,7 @@ fn last_added_voters(wal: &LogFacts) -> Vec<MemberId> {
 /// Returns `members` without the former members whose name a current member has. An old backup
 /// still lists them, and they would make the name of their successor look ambiguous.
 fn without_superseded_members(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {
     let membership = context.membership();

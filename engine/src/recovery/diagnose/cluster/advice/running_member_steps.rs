@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::{
-    context::{Gathered, has_warning},
+    context::{AdviceContext, has_warning},
     etcdctl::EtcdctlCommands,
     node_commands::ClusterNodes,
     recover_command::recovery_output_name,
@@ -36,7 +36,7 @@ pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut Step
 
 /// Returns the data dirs of the running members. A new cluster that etcd has bootstrapped on a
 /// wiped dir is left out if another input may have the old data.
-fn members_worth_saving<'g>(context: &Gathered<'g>) -> Vec<&'g Facts> {
+fn members_worth_saving<'g>(context: &AdviceContext<'g>) -> Vec<&'g Facts> {
     const EMPTY_STORE_REVISION: i64 = 1;
 
     let is_new_cluster = |input: &Facts| {
@@ -54,7 +54,7 @@ fn members_worth_saving<'g>(context: &Gathered<'g>) -> Vec<&'g Facts> {
 }
 
 /// Whether enough of `data_dirs` belong to voters to form a quorum.
-fn are_quorum(context: &Gathered<'_>, data_dirs: &[&Facts]) -> bool {
+fn are_quorum(context: &AdviceContext<'_>, data_dirs: &[&Facts]) -> bool {
     let Some(quorum) = context.quorum() else { return false };
     let ids = data_dirs.iter().filter_map(|dir| dir.member);
     let voter_count = ids.filter(|id| quorum.conf.voters.contains(&id.0)).count();

@@ -1,7 +1,7 @@
 //! The last resort: steps that recover incomplete data.
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     new_cluster_steps::{key_count_clause, quorum_lost_clause},
     recover_command::{MIN_REVISION_BUMP, RestoredWithBumpFlag, recover_task},
     step::{Step, step, step_with_loss_warning, with_condition},
@@ -21,11 +21,11 @@ const IF_NO_OTHER_COPY: &str =
 /// `None` if there is nothing to salvage. Its condition tells the user when to prefer it to a
 /// consistent recovery or another copy.
 pub(super) fn salvage_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
-    let Some(salvage) = &decision.newer_recovery_with_missing_data else {
+    let Some(salvage) = &decision.newer_partial_recovery else {
         return salvage_db_without_wal_step(context, user_options);
     };
 
@@ -59,7 +59,7 @@ pub(super) fn salvage_step(
 /// and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
 /// pieced together on request, so the step cannot name a revision.
 fn salvage_db_without_wal_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let [input] = context.facts else { return None };
@@ -80,7 +80,7 @@ fn salvage_db_without_wal_step(
 
 /// Returns the `recover` command line that writes the newest data although parts of it are missing.
 fn salvage_command(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
     output_name: &str,
     new_cluster_bump: u64,

@@ -1,7 +1,7 @@
 //! Selects the steps for inputs from one cluster whose raft histories have not forked.
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     corrupt_alarm_steps::{disarm_corrupt_alarm_step, is_corrupt_alarm_active},
     divergence_steps::{
         add_snapshot_origin_condition, back_up_diverged_steps, back_up_each_voter_steps,
@@ -213,7 +213,7 @@ fn add_replacement_and_alarm_steps(
 /// Returns the step that stops all members and repeats the diagnosis. It takes the place of the
 /// steps for a new cluster while a member is running.
 fn stop_and_check_again_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     old_cluster: OldCluster,
 ) -> Step {
@@ -231,7 +231,7 @@ fn stop_and_check_again_step(
 /// show that it can. `diverged_members` are those with wrong data, if they are identified. The
 /// caller must still check that a quorum remains without them.
 fn old_cluster_quorum(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     divergence: Option<&DataDivergence>,
     diverged_members: Option<&[MemberId]>,
 ) -> Option<Quorum> {
@@ -270,7 +270,7 @@ fn old_cluster_quorum(
 /// Returns the quorum with the voters that are not among the inputs counted as intact. In a cluster
 /// that may still run, nothing suggests that a voter is lost just because its data dir is not an
 /// input.
-fn quorum_with_absent_voters(context: &Gathered<'_>, divergence: &DataDivergence) -> Quorum {
+fn quorum_with_absent_voters(context: &AdviceContext<'_>, divergence: &DataDivergence) -> Quorum {
     let mut quorum = context.quorum().cloned().unwrap_or_default();
     quorum.conf = context.membership();
     let voters_among_inputs = &quorum.here;
@@ -283,7 +283,7 @@ fn quorum_with_absent_voters(context: &Gathered<'_>, divergence: &DataDivergence
 /// replace the wrong ones. That is needless only if the differing inputs are data dirs and not
 /// snapshot files, no member runs, one input was chosen for recovery, and all have the same keys at
 /// the same revisions. Then only stored values are damaged, which the WAL repairs.
-fn needs_member_snapshots(context: &Gathered<'_>, divergence: &DataDivergence) -> bool {
+fn needs_member_snapshots(context: &AdviceContext<'_>, divergence: &DataDivergence) -> bool {
     let is_repaired_by_wal = context.has_recovery_source() && divergence.differs_only_in_values();
     context.has_running_member() || divergence.involves_snapshot_files() || !is_repaired_by_wal
 }
@@ -330,7 +330,7 @@ fn add_save_and_compare_steps(
 /// which the WAL written since then cannot be replayed. If `restore_problem` says that the WAL does
 /// not match the given backups, a placeholder replaces them in the command.
 fn ask_for_backup_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
     restore_problem: UncertainRestore,
 ) -> Step {

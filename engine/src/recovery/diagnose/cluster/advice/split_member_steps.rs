@@ -4,7 +4,7 @@
 
 use super::{
     cluster_id_mismatch::peer_urls,
-    context::{Gathered, has_recoverable_db},
+    context::{AdviceContext, has_recoverable_db},
     corrupt_alarm_steps::is_corrupt_alarm_active,
     divergence_steps::{member_name_list, save_stopped_member_task},
     intact_members::IntactMembers,
@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// Returns the summary that names the split members, or `None` if there are none.
-pub(super) fn summarize_split_members(context: &Gathered<'_>) -> Option<String> {
+pub(super) fn summarize_split_members(context: &AdviceContext<'_>) -> Option<String> {
     let cluster = ClusterWithQuorum::find(context)?;
     let view = cluster.view(context);
     let split_ids = cluster.split_member_ids();
@@ -142,7 +142,7 @@ struct ClusterWithQuorum<'g> {
 impl<'g> ClusterWithQuorum<'g> {
     /// Returns `None` unless the inputs belong to several clusters, of which exactly one has quorum
     /// and split members.
-    fn find(context: &Gathered<'g>) -> Option<Self> {
+    fn find(context: &AdviceContext<'g>) -> Option<Self> {
         let Kinship::Clusters(clusters) = context.survey.kinship() else { return None };
         only_item(
             clusters.iter().filter_map(|(_, inputs)| Self::from_inputs(context.facts, inputs)),
@@ -184,8 +184,8 @@ impl<'g> ClusterWithQuorum<'g> {
     }
 
     /// Returns `context` as if the data of this cluster had been chosen.
-    fn view<'v>(&'v self, context: &Gathered<'v>) -> Gathered<'v> {
-        Gathered {
+    fn view<'v>(&'v self, context: &AdviceContext<'v>) -> AdviceContext<'v> {
+        AdviceContext {
             facts: &self.facts,
             survey: &self.survey,
             log_overlaps: &self.baseline.overlaps,
@@ -210,7 +210,7 @@ impl<'g> ClusterWithQuorum<'g> {
     }
 
     /// Returns what the user must confirm before the split members give up their data and rejoin.
-    fn rejoin_condition(&self, context: &Gathered<'_>) -> String {
+    fn rejoin_condition(&self, context: &AdviceContext<'_>) -> String {
         let mut only_if =
             format!("only if you want to keep the data of {}", context.path_list(self.inputs));
 

@@ -1,7 +1,7 @@
 //! The steps that start an intact quorum on its own data dirs.
 
 use super::{
-    context::{ComparedInput, Gathered, files_to_move_before_start, has_warning},
+    context::{AdviceContext, ComparedInput, files_to_move_before_start, has_warning},
     intact_members::{IntactMembers, startable_data_dir},
     move_steps::{USE_ORIGINAL_DIR_HINT, move_files_aside_command},
     node_commands::ClusterNodes,
@@ -259,7 +259,7 @@ impl<'b> StartStepBuilder<'b> {
 /// Returns a sentence to append which says that enough voters are intact for a quorum. The text is
 /// empty if there is only one voter.
 fn describe_intact_quorum(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     intact: &IntactMembers,
     voter_count: usize,
 ) -> String {
@@ -285,7 +285,7 @@ fn describe_intact_quorum(
 /// Returns the sentence that says whether starting the `intact` members loses data. It is
 /// `loss_caveat` if there is one, and names the dirs that lag so far that they may be old copies.
 fn describe_expected_loss(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     intact: &IntactMembers,
     voter_count: usize,
     loss_caveat: Option<&str>,
@@ -326,7 +326,7 @@ fn describe_expected_loss(
 /// Only the first reservation that applies is given. `None` means that the files give no cause for
 /// one.
 pub(super) fn possible_loss_caveat(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Option<String> {
     if !decision.is_recovery_complete() {

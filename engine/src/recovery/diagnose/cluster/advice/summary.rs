@@ -2,7 +2,7 @@
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::{ComparedInput, Gathered, has_recoverable_db, needs_other_etcd_version},
+    context::{AdviceContext, ComparedInput, has_recoverable_db, needs_other_etcd_version},
     loss_findings::has_proven_loss,
     split_member_steps::summarize_split_members,
     start_steps::possible_loss_caveat,
@@ -34,7 +34,7 @@ use crate::{
 
 /// Returns the verdict on all inputs together. Verdicts are ordered from best to worst.
 pub(super) fn overall_verdict(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Verdict {
     let Some(chosen_verdict) = context.recovery_source().and_then(Facts::verdict) else {
@@ -54,7 +54,10 @@ pub(super) fn overall_verdict(
 
 /// Whether the user must act before the cluster can run, even if the chosen data is complete. The
 /// verdict is then `Recoverable` at best.
-fn needs_action_before_start(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> bool {
+fn needs_action_before_start(
+    context: &AdviceContext<'_>,
+    decision: &CheckedRecoveryDecision,
+) -> bool {
     let has_unreadable_input =
         matches!(decision.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
     let is_chosen_unsafe = context.source.is_some_and(|recovery_source| {
@@ -80,14 +83,14 @@ fn needs_action_before_start(context: &Gathered<'_>, decision: &CheckedRecoveryD
 
 /// Returns whether the cluster has several voters, and the intact ones among the inputs cannot
 /// elect a leader. Returns `false` if the membership is unknown.
-fn lacks_majority(context: &Gathered<'_>) -> bool {
+fn lacks_majority(context: &AdviceContext<'_>) -> bool {
     context.quorum().is_some_and(|quorum| !quorum.majority && quorum.conf.voters.len() > 1)
 }
 
 /// Returns the text after the verdict, in up to three sentences: the most important fact about the
 /// data, any hindrance such as a lock or an alarm, and whether enough voters can start.
 pub(super) fn summarize_diagnosis(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> String {
     if let Some(summary) = summarize_split_members(context).filter(|_| decision.obstacle.is_none())
@@ -117,11 +120,11 @@ pub(super) fn summarize_diagnosis(
         .unwrap_or_default()
 }
 
-fn quorum_with_known_voters<'g>(context: &Gathered<'g>) -> Option<&'g Quorum> {
+fn quorum_with_known_voters<'g>(context: &AdviceContext<'g>) -> Option<&'g Quorum> {
     context.quorum().filter(|quorum| !quorum.conf.voters.is_empty())
 }
 
-fn wiped_voters_sentence(context: &Gathered<'_>) -> Option<String> {
+fn wiped_voters_sentence(context: &AdviceContext<'_>) -> Option<String> {
     let count = context.wiped_voter_count() as u64;
     (count > 0).then(|| {
         counted(count, "voting member has lost its data", "voting members have lost their data")
@@ -130,7 +133,10 @@ fn wiped_voters_sentence(context: &Gathered<'_>) -> Option<String> {
 
 /// Returns the most important fact about the data: an unreadable input, running members, another
 /// obstacle to a recovery, or what the recovery achieves.
-fn data_sentence(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> Option<String> {
+fn data_sentence(
+    context: &AdviceContext<'_>,
+    decision: &CheckedRecoveryDecision,
+) -> Option<String> {
     let running_count = context.facts.iter().filter(|input| input.running).count() as u64;
     let sentence = match &decision.obstacle {
         Some(RecoveryObstacle::UnreadableInputs(inputs)) => {
@@ -154,7 +160,7 @@ fn data_sentence(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> 
 /// Says what `recovery` loses, or else what it repairs. Returns `None` if it does neither, and the
 /// sentence about the quorum is enough.
 fn recovery_sentence(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     recovery: &Recovery,
 ) -> Option<String> {
@@ -195,7 +201,7 @@ fn recovery_sentence(
 
 /// Names the most important lock, refusal, removal or alarm that any input has a finding about.
 fn hindrance_sentence(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Option<&'static str> {
     let has_wrong_member_list = decision
@@ -231,7 +237,7 @@ fn learner_limit_sentence(decision: &CheckedRecoveryDecision) -> Option<String> 
 
 /// Says whether the voters among the inputs can start and form a quorum, and if not, why.
 fn quorum_sentence(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> String {
@@ -273,7 +279,10 @@ fn quorum_sentence(
 /// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its
 /// data back once its damaged files are moved away. Nothing may hint at further writes, such as a
 /// newly created WAL, or leftover files with data that the member lacks (`strays`).
-fn moving_files_repairs_all(context: &Gathered<'_>, decision: &CheckedRecoveryDecision) -> bool {
+fn moving_files_repairs_all(
+    context: &AdviceContext<'_>,
+    decision: &CheckedRecoveryDecision,
+) -> bool {
     let needs_files_moved = |quorum: &Quorum| context.must_move_damaged_files(&quorum.intact);
     let hints_at_more_writes = |input: &Facts| {
         let has_leftovers_with_unique_data = !input.strays.is_empty();
@@ -297,7 +306,7 @@ fn only_voter_phrase(quorum: &Quorum) -> &'static str {
 
 /// Predicts what happens if etcd is started on the unchanged data dir of a cluster's only voter.
 fn describe_only_voter(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> String {
@@ -339,7 +348,7 @@ fn describe_only_voter(
 
 /// Returns a data dir of one of `members`, preferably one with a trusted WAL.
 fn most_trusted_dir_of<'g>(
-    context: &Gathered<'g>,
+    context: &AdviceContext<'g>,
     members: &[MemberId],
 ) -> Option<ComparedInput<'g>> {
     let trusted_dir = context.trusted_dirs_of(members).first().copied();
@@ -367,7 +376,7 @@ fn adjacent_file_with_loss(recovery: &Recovery) -> Option<&str> {
 }
 
 /// Returns the summary that explains why no input was chosen for recovery.
-fn explain_no_choice(context: &Gathered<'_>) -> &'static str {
+fn explain_no_choice(context: &AdviceContext<'_>) -> &'static str {
     let has_usable_data = context.facts.iter().any(has_recoverable_db);
     match context.survey.kinship() {
         Kinship::Clusters(_) => "these members belong to different clusters",

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::{Gathered, has_recoverable_db},
+    context::{AdviceContext, has_recoverable_db},
     step::{Step, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
@@ -25,7 +25,7 @@ use crate::{
 /// Adds the steps for the case that no input was chosen. With several candidate states, the user
 /// compares them and picks one. Otherwise the steps save what is left of each input.
 pub(super) fn add_undecided_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
     next: &mut StepList,
 ) {
@@ -50,7 +50,7 @@ pub(super) fn add_undecided_steps(
         let needs_salvage =
             input.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
         let can_salvage_read_it = !input.has(Code::BigEndian);
-        let is_salvage_already_offered = decision.newer_recovery_with_missing_data.is_some();
+        let is_salvage_already_offered = decision.newer_partial_recovery.is_some();
         if needs_salvage && can_salvage_read_it && !is_salvage_already_offered {
             steps.push(list_readable_data_step(context, input));
         }
@@ -60,7 +60,11 @@ pub(super) fn add_undecided_steps(
 
 /// Returns the step that compares the dbs on which two choices are based. Returns `None` if either
 /// is unusable, or if both are the same.
-fn compare_choices_step(context: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
+fn compare_choices_step(
+    context: &AdviceContext<'_>,
+    first: &Choice,
+    second: &Choice,
+) -> Option<Step> {
     let usable_db_path = |choice: &Choice| {
         let db_input = context.facts.for_input(choice.db_input)?;
         has_recoverable_db(db_input).then(|| db_input.path.clone())
@@ -84,7 +88,7 @@ fn compare_choices_step(context: &Gathered<'_>, first: &Choice, second: &Choice)
 /// Adds the steps that save and check a db that the member of `data_dir` received from its leader,
 /// if there is one to recover from. `input_number` makes the output file name unique.
 fn add_received_db_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     input_number: usize,
     data_dir: &Facts,
     steps: &mut Vec<Step>,
@@ -112,7 +116,7 @@ fn add_received_db_steps(
 }
 
 /// Returns the step that lists what a salvage of `input` would save, without writing anything.
-fn list_readable_data_step(context: &Gathered<'_>, input: &Facts) -> Step {
+fn list_readable_data_step(context: &AdviceContext<'_>, input: &Facts) -> Step {
     let dry_run = Task::SurveySalvage {
         input: input.path.clone(),
         wal_dir: input.given_wal_dir.clone(),
@@ -127,7 +131,7 @@ fn list_readable_data_step(context: &Gathered<'_>, input: &Facts) -> Step {
 /// inputs of that state. A state that uses all inputs gets no step, because that check would repeat
 /// this answer.
 pub(super) fn check_each_choice_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     decision: &CheckedRecoveryDecision,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
@@ -153,7 +157,7 @@ pub(super) fn check_each_choice_steps(
 
 /// Returns the `doctor` task for the `selected` inputs. A data dir that contains another input is
 /// replaced by its `member` directory, so that the other input is not found again.
-fn doctor_task_limited_to(context: &Gathered<'_>, selected: &[InputIndex]) -> Task {
+fn doctor_task_limited_to(context: &AdviceContext<'_>, selected: &[InputIndex]) -> Task {
     let contains_rejected_input = |dir: &Path| {
         context
             .facts
@@ -182,7 +186,7 @@ fn doctor_task_limited_to(context: &Gathered<'_>, selected: &[InputIndex]) -> Ta
 /// `member` is left. A restore puts the older keys only into the db, so the WAL cannot supply them.
 /// `input_number` makes the output file name unique.
 fn add_post_restore_step(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     input_number: usize,
     member: &Facts,
     steps: &mut Vec<Step>,

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::{ComparedInput, Gathered},
+    context::{AdviceContext, ComparedInput},
     doctor_commands::{doctor_command_with_file, doctor_task_with_replacements},
     step::{Step, step, step_with_loss_warning},
     task::Task,
@@ -18,7 +18,7 @@ use crate::{
 /// Adds steps that check each unused file with data that its member lacks, unless the file was
 /// examined already or is superseded. Only the inputs that the user named directly are considered.
 pub(super) fn add_unused_file_steps(
-    context: &Gathered<'_>,
+    context: &AdviceContext<'_>,
     user_options: &RecoverySettings,
     steps: &mut Vec<Step>,
 ) {
@@ -36,7 +36,7 @@ pub(super) fn add_unused_file_steps(
 
 /// Builds the steps for the unused files of one input.
 struct UnusedFileAdvisor<'a> {
-    context: &'a Gathered<'a>,
+    context: &'a AdviceContext<'a>,
     user_options: &'a RecoverySettings,
     /// The input with which the files were found.
     data_dir: &'a Facts,

@@ -1,7 +1,7 @@
 //! The advice for data dirs without a WAL, which etcd may keep in another directory.
 
 use super::{
-    context::Gathered,
+    context::AdviceContext,
     step::{Step, step},
     task::Task,
 };
@@ -19,7 +19,7 @@ pub(super) fn lacks_wal(input: &Facts) -> bool {
 /// Returns the instruction to remove `--wal-dir` before starting on a recovered data dir, which
 /// contains its own WAL. Returns `None` unless an input had a separate WAL dir, or lacks its WAL
 /// and so may have had one.
-pub(super) fn unset_wal_dir_instruction(context: &Gathered<'_>) -> Option<&'static str> {
+pub(super) fn unset_wal_dir_instruction(context: &AdviceContext<'_>) -> Option<&'static str> {
     let may_have_separate_wal = |input: &Facts| input.given_wal_dir.is_some() || lacks_wal(input);
     let action = "remove --wal-dir from the unit or manifest, unless you put the recovered \
         member/wal directory at that path";
@@ -29,7 +29,7 @@ pub(super) fn unset_wal_dir_instruction(context: &Gathered<'_>) -> Option<&'stat
 /// Returns the step that repeats the diagnosis with a placeholder for the WAL directory of each
 /// data dir that lacks its WAL, or `None` if none does. etcd may have kept the WAL elsewhere, and
 /// finding it can save acknowledged writes.
-pub(super) fn find_missing_wals_step(context: &Gathered<'_>) -> Option<Step> {
+pub(super) fn find_missing_wals_step(context: &AdviceContext<'_>) -> Option<Step> {
     let dirs_without_wal: Vec<String> = context
         .data_dirs()
         .filter(|dir| lacks_wal(dir))

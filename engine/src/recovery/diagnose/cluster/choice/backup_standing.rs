@@ -5,7 +5,7 @@ use super::proposal::{RecoveryProposal, is_about_main_db, reports_loss_or_damage
 use crate::{
     keyspace::mvcc::{Error, KeySpace},
     recovery::diagnose::cluster::comparison::{
-        contents::{Differing, Held},
+        contents::{DifferingPair, UnsharedWrites},
         inputs::{RecoveryInputs, open_key_space},
     },
     recovery::diagnose::compare,
@@ -19,11 +19,11 @@ pub struct FileStanding {
     /// The input whose state it is compared with.
     pub reference: InputIndex,
     /// Its data after the newest revision of the chosen state.
-    pub ahead: Option<Held>,
+    pub ahead: Option<UnsharedWrites>,
     /// The data of the chosen state after the file's newest revision.
-    pub behind: Option<Held>,
+    pub behind: Option<UnsharedWrites>,
     /// The differences up to the revision that both contain.
-    pub differing: Option<Differing>,
+    pub differing: Option<DifferingPair>,
     /// Whether nothing shows that one of them continues the other.
     pub may_be_unrelated: bool,
 }
@@ -78,9 +78,11 @@ fn compare_backup(
     let mut writes_since_backup = None;
     // A higher revision alone does not prove further writes, so the ledger decides.
     if backup_revision > proposed_revision && !proposal.has_all_writes_of(backup) {
-        writes_only_in_backup = Some(Held::writes_after_revision(backup_keys, proposed_revision)?);
+        writes_only_in_backup =
+            Some(UnsharedWrites::writes_after_revision(backup_keys, proposed_revision)?);
     } else if proposed_revision > backup_revision {
-        writes_since_backup = Some(Held::writes_after_revision(proposed_keys, backup_revision)?);
+        writes_since_backup =
+            Some(UnsharedWrites::writes_after_revision(proposed_keys, backup_revision)?);
     }
 
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
@@ -93,7 +95,7 @@ fn compare_backup(
         && reports_loss_or_damage(loss_check)
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
-        shared_difference = difference.map(|difference| Differing {
+        shared_difference = difference.map(|difference| DifferingPair {
             one: proposed_input,
             other: backup,
             difference,

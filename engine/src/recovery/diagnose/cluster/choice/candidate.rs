@@ -172,10 +172,8 @@ impl RecoveryCandidate {
                 facts: Facts { state, ..facts.clone() },
             });
         } else if facts.recovery_methods() == [Way::NoWal] {
-            let without_wal = Options {
-                no_wal: true,
-                ..inputs.settings.read_options.with_only_file_access_options()
-            };
+            let without_wal =
+                Options { no_wal: true, ..inputs.settings.read_options.file_access_only() };
             let opened = member::open(&facts.path, &without_wal, inputs.progress)?;
             candidate.rebuilt_state = Some(RebuiltState { opened, facts: facts.clone() });
         }
@@ -210,9 +208,7 @@ impl RecoveryCandidate {
         let wal_input = db_and_wal.wal_input;
         let Some(db_facts) = inputs.facts.for_input(db_input) else { return Ok(None) };
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
-        if db_facts.db_contradicts_wal()
-            || inputs_grouped_by_data.is_known_to_hold_wrong_data(db_input)
-        {
+        if db_facts.db_contradicts_wal() || inputs_grouped_by_data.has_wrong_data(db_input) {
             return Ok(None);
         }
 
@@ -287,7 +283,7 @@ impl RecoveryCandidate {
         let Some(facts) = self.facts(inputs) else { return Ok(None) };
         let Some(state) = &facts.state else { return Ok(None) };
         let has_applied_this_input = input == self.input_with_last_entry();
-        if has_applied_this_input || facts.has_unresolved_db_wal_conflict() {
+        if has_applied_this_input || facts.has_db_wal_conflict() {
             return Ok(None);
         }
 

@@ -154,7 +154,7 @@ fn compare_repaired_members(
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),
     };
-    let all_agree_after_repair = !dirs_grouped_after_repair.do_inputs_hold_different_data();
+    let all_agree_after_repair = !dirs_grouped_after_repair.has_different_data();
     if all_agree_after_repair {
         inputs_with_wrong_data.retain(|&input| !repaired_members.contains(input));
     }
@@ -300,8 +300,8 @@ impl RecoveryDecision {
         mut baseline: Baseline,
     ) {
         self.dirs_of_other_histories = dirs_of_other_histories(inputs, &self.survey, &proposal);
-        let same_history_facts = inputs
-            .facts_ignoring_unselected_dirs(|dir| !self.dirs_of_other_histories.contains(&dir));
+        let same_history_facts =
+            inputs.selected_facts(|dir| !self.dirs_of_other_histories.contains(&dir));
         if !self.dirs_of_other_histories.is_empty() {
             self.survey = Survey::new(&same_history_facts);
             baseline = Baseline::new(&self.survey, &same_history_facts);
@@ -343,7 +343,7 @@ impl RecoveryDecision {
         let share_raft_log = self
             .divergence
             .as_ref()
-            .is_some_and(|divergence| divergence.do_differing_dirs_share_wal_entries);
+            .is_some_and(|divergence| divergence.differing_dirs_share_entries);
         if !share_raft_log
             && let Some(histories) =
                 find_diverged_histories(inputs, &self.recoveries_to_choose_from)

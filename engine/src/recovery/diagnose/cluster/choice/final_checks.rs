@@ -16,11 +16,11 @@ use crate::{
     keyspace::rewrite::Rewrite,
     keyspace::schema::{MetaRecords, Store, redacted},
     recovery::diagnose::cluster::comparison::{
-        contents::Held,
+        contents::UnsharedWrites,
         divergence::DataDivergence,
         facts::{Facts, StateFacts},
         inputs::{RecoveryInputs, open_key_space},
-        survey::{Alone, Standing},
+        survey::{Standing, UnsharedEntries},
     },
     recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
     recovery::input_index::{InputIndex, PerInput},
@@ -52,11 +52,11 @@ pub(crate) struct CheckedRecoveryDecision {
     /// `None` if no state was chosen, or there is an obstacle.
     pub recovery: Option<Recovery>,
     /// A newer state with missing data.
-    pub newer_recovery_with_missing_data: Option<Recovery>,
+    pub newer_partial_recovery: Option<Recovery>,
     pub obstacle: Option<RecoveryObstacle>,
     pub restore_origin: Option<InferredRestore>,
     /// The entries that the state lacks or may lack, also those that were never acknowledged.
-    pub missing_entries: Vec<(Alone, Held)>,
+    pub missing_entries: Vec<(UnsharedEntries, UnsharedWrites)>,
     /// The states among which the user must choose.
     pub recoveries_to_choose_from: Vec<Choice>,
     /// The data dirs with another history, whose writes the state has.
@@ -101,12 +101,12 @@ fn predict_start_in_cluster(
         .predict_server_start(inputs.settings.release, findings)?;
 
     let data_groups = decision.data_groups();
-    if data_groups.do_inputs_hold_different_data() && data_groups.is_in_any_group(input) {
+    if data_groups.has_different_data() && data_groups.is_in_any_group(input) {
         let reason = "this member's data differs from that of other members";
         let is_correct_group_known = data_groups.inputs_with_correct_data().is_some();
         if !is_correct_group_known {
             prediction.mark_unsafe(StartOutcome::Unknown, reason);
-        } else if data_groups.is_known_to_hold_wrong_data(input) {
+        } else if data_groups.has_wrong_data(input) {
             prediction.mark_unsafe(StartOutcome::WrongData, reason);
         }
     }
@@ -143,7 +143,7 @@ pub(crate) fn assess_recovery_decision(
         && let Some(salvage) = &decision.newer_partial_state
         && let Some(state) = salvage.candidate.state_facts(inputs)
     {
-        checked.newer_recovery_with_missing_data = Some(describe_recovery(inputs, salvage, state)?);
+        checked.newer_partial_recovery = Some(describe_recovery(inputs, salvage, state)?);
     }
 
     if let Some(divergence) = &checked.divergence {
@@ -198,7 +198,7 @@ fn add_chosen_recovery(
 
     if checked.obstacle.is_none() {
         let was_never_written_to = !state.has_stored_keys() && recovery.is_complete_and_intact();
-        if candidate.facts(inputs).is_some_and(Facts::has_unresolved_db_wal_conflict) {
+        if candidate.facts(inputs).is_some_and(Facts::has_db_wal_conflict) {
             checked.obstacle = Some(RecoveryObstacle::DbAndWalDisagree);
         } else if was_never_written_to {
             checked.obstacle = Some(RecoveryObstacle::NoKeysWritten);
@@ -219,7 +219,7 @@ fn add_chosen_recovery(
 
 /// The entries of the inputs' own WALs that the state is proven to lack, with the keys that they
 /// write.
-fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
+fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(UnsharedEntries, UnsharedWrites)> {
     let proposed_input = proposal.candidate.input_with_last_entry();
 
     let mut missing_ranges = Vec::new();
@@ -233,7 +233,7 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
         };
         let Some(total_key_count) = loss_check.keys_written else { continue };
 
-        let entry_range = Alone::entries_missing_from(
+        let entry_range = UnsharedEntries::entries_missing_from(
             proposed_input,
             loss_check.input_index,
             first_index..=last_index,
@@ -241,7 +241,7 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
         let entry_count = last_index.saturating_sub(first_index).saturating_add(1);
         let sample_of_keys = loss_check.keys.iter().map(|KeyName(key)| key.clone()).collect();
         let missing_writes =
-            Held { entries: entry_count, keys: sample_of_keys, count: total_key_count };
+            UnsharedWrites { entries: entry_count, keys: sample_of_keys, count: total_key_count };
         missing_ranges.push((entry_range, missing_writes));
     }
 
@@ -278,17 +278,20 @@ fn attribute_losses_to_divergence(
 fn entries_only_in_one_wal(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
-) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
+) -> Result<Vec<(UnsharedEntries, UnsharedWrites)>, mvcc::Error> {
     let mut unshared_ranges = Vec::new();
     for range in decision.survey.entries_since_splits(&inputs.facts) {
-        let Alone { holding_input, lacking_input, .. } = range;
+        let UnsharedEntries { holding_input, lacking_input, .. } = range;
         let Some(raft_files) = inputs.opened(holding_input).and_then(Opened::raft_files) else {
             continue;
         };
 
         let live_keys = view_live_keys(inputs, lacking_input)?;
-        let effective_writes =
-            Held::from_wal_entries(&raft_files.log(), range.from..=range.to, live_keys.as_ref())?;
+        let effective_writes = UnsharedWrites::from_wal_entries(
+            &raft_files.log(),
+            range.from..=range.to,
+            live_keys.as_ref(),
+        )?;
         if let Some(missing_writes) = effective_writes {
             unshared_ranges.push((range, missing_writes));
         }

@@ -332,7 +332,7 @@ fn has_hidden_record_loss(facts: &Facts, opened: &Opened) -> bool {
 fn has_mixed_histories(input: &Facts) -> bool {
     // A restored WAL that has lost its first records looks like one from before the restore.
     let may_wal_damage_explain_it = || input.has(Code::WalDamaged);
-    let has_two_states = (input.has_unresolved_db_wal_conflict() || input.has(Code::RestoredDb))
+    let has_two_states = (input.has_db_wal_conflict() || input.has(Code::RestoredDb))
         && !may_wal_damage_explain_it();
     has_two_states || input.has(Code::ForeignWal) || input.has(Code::MixedHistories)
 }

@@ -6,7 +6,7 @@ use crate::recovery::{
         facts::Facts,
         history::{Relation, relate},
         inputs::RecoveryInputs,
-        survey::{Kinship, Parting, Survey},
+        survey::{HistorySplit, Kinship, Survey},
     },
     input_index::{InputIndex, PerInput},
 };
@@ -18,7 +18,7 @@ pub(super) fn dirs_of_other_histories(
     survey: &Survey,
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
-    let histories_shown_by_logs = survey.kinship().inputs_by_history_if_several();
+    let histories_shown_by_logs = survey.kinship().history_groups();
 
     if histories_shown_by_logs.is_empty() {
         dirs_separated_by_restore(inputs, proposal)
@@ -94,9 +94,9 @@ fn select_dirs_with_log(
 /// Whether the proposed state ends in `input`, or has the same raft log and has not diverged.
 fn shares_raft_log(proposal: &RecoveryProposal, input: InputIndex) -> bool {
     input == proposal.candidate.input_with_last_entry()
-        || proposal.loss_checks_of(input).any(|loss_check| {
-            loss_check.shares_raft_log_with_recovered_data() && !loss_check.has_diverged()
-        })
+        || proposal
+            .loss_checks_of(input)
+            .any(|loss_check| loss_check.shares_raft_log() && !loss_check.has_diverged())
 }
 
 /// Returns the histories if two data dirs that the user could recover from have diverged. Comparing
@@ -118,10 +118,10 @@ pub(super) fn find_diverged_histories(
             .filter(|second| first.input_with_last_entry < second.input_with_last_entry)
         {
             if has_diverged_from(first, second) || has_diverged_from(second, first) {
-                splits.push(Parting::between(
+                splits.push(HistorySplit::between(
                     first.input_with_last_entry,
                     second.input_with_last_entry,
-                    Parting::UNKNOWN_RAFT_INDEX,
+                    HistorySplit::UNKNOWN_RAFT_INDEX,
                 ));
             }
         }
@@ -150,7 +150,7 @@ fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
 
     losses_from_other_dir.any(|loss| {
         let loses_wal_entries = loss.entries.is_some();
-        let loses_other_log = loses_wal_entries && !loss.shares_raft_log_with_recovered_data();
+        let loses_other_log = loses_wal_entries && !loss.shares_raft_log();
         loss.has_diverged() || loses_other_log
     })
 }

@@ -59,7 +59,7 @@ impl RecoveryProposal {
     ) -> Result<Option<Self>, AgainstError> {
         let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
-        let has_db_wal_conflict = facts.has_unresolved_db_wal_conflict();
+        let has_db_wal_conflict = facts.has_db_wal_conflict();
 
         let ledger = build_ledger(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
@@ -184,10 +184,10 @@ fn build_ledger(
         base_input: candidate.db_input,
         applied_wals: &candidate.wals_of_other_inputs,
         is_restore_from_base_confirmed: is_restore_confirmed,
-        entries_merged_from_damaged_inputs: merged_wal_entries,
+        joined_entries: merged_wal_entries,
         reports_of_earlier_recovery: inputs.settings.reports_of_earlier_recovery(),
     };
-    let file_access_options = inputs.settings.read_options.with_only_file_access_options();
+    let file_access_options = inputs.settings.read_options.file_access_only();
     let ledger_result = DataLossLedger::check_inputs(
         &state,
         &inputs.to_loss_check_inputs(),
@@ -219,7 +219,7 @@ fn ledger_hides_mismatch(ledger: &DataLossLedger, older_input: InputIndex) -> bo
         loss_check.input_index == older_input && loss_check.part != LedgerPart::Wal
     });
     let is_reported_as_fully_recovered = |loss_check: &LedgerLine| {
-        loss_check.shares_raft_log_with_recovered_data() && !reports_loss_or_damage(loss_check)
+        loss_check.shares_raft_log() && !reports_loss_or_damage(loss_check)
     };
 
     checks_of_older_dbs.any(is_reported_as_fully_recovered)

@@ -139,12 +139,7 @@ impl<'p> RecoveryProposalSearch<'p> {
         }));
         later_wals.stable_sort_by_key(|&wal| {
             let last_index = wal.entries.map(|(_, last_index)| last_index);
-            (
-                Reverse(wal.shares_raft_log_with_recovered_data()),
-                Reverse(last_index),
-                &wal.path,
-                wal.input_index,
-            )
+            (Reverse(wal.shares_raft_log()), Reverse(last_index), &wal.path, wal.input_index)
         });
 
         for wal in later_wals {
@@ -236,12 +231,12 @@ fn propose_each_history(search: &mut RecoveryProposalSearch<'_>) -> Result<(), A
         return search.propose_newest_wal(survey, baseline, &inputs.facts);
     }
 
-    for history in survey.kinship().inputs_by_history_if_several() {
+    for history in survey.kinship().history_groups() {
         if search.has_found_lossless_state() {
             break;
         }
 
-        let facts = inputs.facts_ignoring_unselected_dirs(|dir| history.contains(&dir));
+        let facts = inputs.selected_facts(|dir| history.contains(&dir));
         let survey = Survey::new(&facts);
         search.propose_newest_wal(&survey, &Baseline::new(&survey, &facts), &facts)?;
     }
@@ -265,7 +260,7 @@ fn propose_restored_backups(search: &mut RecoveryProposalSearch<'_>) -> Result<(
         let makes_backup_unnecessary = |proposal: &RecoveryProposal| {
             let precedes_wal = proposal.loss_checks_of(wal_input).any(|loss_check| {
                 loss_check.origin == ReportedFileOrigin::InputItself
-                    && loss_check.shares_raft_log_with_recovered_data()
+                    && loss_check.shares_raft_log()
                     && loss_check.entries.is_some()
             });
             precedes_wal || proposal.has_all_writes_of(wal_input)
@@ -322,7 +317,7 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
         return Ok(());
     }
 
-    let may_have_hidden_damage = search.dirs_grouped_by_data.do_inputs_hold_different_data()
+    let may_have_hidden_damage = search.dirs_grouped_by_data.has_different_data()
         || search.proposals.iter().any(may_be_damaged);
     let suspected_inputs = if may_have_hidden_damage {
         InputsSuspectedOfDamage::All

@@ -69,7 +69,7 @@ impl Baseline {
     /// If members of one raft history hold different data, moves the baseline to the best of those
     /// that `contents` takes to be correct, or to none if it cannot tell.
     pub fn with_correct_data(self, survey: &Survey, facts: &[Facts], contents: &Contents) -> Self {
-        if !contents.do_inputs_hold_different_data() || !survey.has_single_history() {
+        if !contents.has_different_data() || !survey.has_single_history() {
             return self;
         }
 
@@ -140,7 +140,7 @@ pub(super) fn comparable_dirs(survey: &Survey, facts: &[Facts]) -> Vec<DirWithRe
     let mut dirs = Vec::new();
     let results = survey.standings().iter().zip(&baseline.overlaps);
     for ((input, dir), (standing, overlap)) in facts.with_input_indexes().zip(results) {
-        if standing.has_newer_dir_of_same_member() || dir.is_backup_file {
+        if standing.has_newer_copy() || dir.is_backup_file {
             continue;
         }
         let Some(applied_index) = dir.recoverable_state().and_then(|state| state.applied) else {

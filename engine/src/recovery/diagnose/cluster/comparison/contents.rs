@@ -27,14 +27,14 @@ pub struct Contents {
     /// with several groups is in none.
     pub groups: Vec<Vec<InputIndex>>,
     /// The differences between the groups.
-    pub differences: Vec<Differing>,
+    pub differences: Vec<DifferingPair>,
     /// The paths whose db differs from their own log, so their contents are wrong.
     pub contradicted_by_wal: Vec<InputIndex>,
 }
 
 /// The differences between two states.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Differing {
+pub struct DifferingPair {
     pub one: InputIndex,
     pub other: InputIndex,
     /// The differences.
@@ -61,7 +61,7 @@ pub(crate) enum DataComparison {
     Unknown,
 }
 
-impl Differing {
+impl DifferingPair {
     pub(super) fn inputs(&self) -> [InputIndex; 2] {
         [self.one, self.other]
     }
@@ -126,7 +126,7 @@ impl<'a> Content<'a> {
         let older_revision = self.space.current_revision();
         let last_compared_revision = newer.space.current_revision();
         let first_missing_revision = older_revision.saturating_add(1);
-        let missing_writes = Held::writes_after_revision(&newer.space, older_revision)?;
+        let missing_writes = UnsharedWrites::writes_after_revision(&newer.space, older_revision)?;
 
         Ok(Difference {
             first_revision: Some(first_missing_revision),
@@ -162,7 +162,7 @@ impl Contents {
                     DataComparison::Different(difference) => {
                         let revision = difference.first_revision.unwrap_or(difference.keys_at);
                         revision_of_difference = revision_of_difference.max(Some(revision));
-                        differences.push(Differing {
+                        differences.push(DifferingPair {
                             one: group.representative.input,
                             other: input.input,
                             difference,
@@ -194,7 +194,7 @@ impl Contents {
         Ok(Self { groups, differences, ..Self::default() })
     }
 
-    pub(crate) fn do_inputs_hold_different_data(&self) -> bool {
+    pub(crate) fn has_different_data(&self) -> bool {
         self.groups.len() > 1
     }
 
@@ -203,7 +203,7 @@ impl Contents {
     }
 
     /// Whether `input` was compared, and is outside the group whose data is taken to be correct.
-    pub(crate) fn is_known_to_hold_wrong_data(&self, input: InputIndex) -> bool {
+    pub(crate) fn has_wrong_data(&self, input: InputIndex) -> bool {
         self.is_in_any_group(input)
             && self
                 .inputs_with_correct_data()
@@ -353,7 +353,7 @@ fn difference_beyond_values(
 
 /// Data that one path has and another one lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Held {
+pub struct UnsharedWrites {
     /// Number of raft entries, or of revisions for a snapshot file.
     pub entries: u64,
     /// The first keys that it writes or deletes, in order.
@@ -362,7 +362,7 @@ pub struct Held {
     pub count: u64,
 }
 
-impl Held {
+impl UnsharedWrites {
     /// Summarizes, for a report, writes that one input has and another lacks. They span
     /// `entry_count` raft entries or revisions, and change `keys`. All keys are counted, but at
     /// most `MAX_LISTED_KEYS` are listed.

@@ -55,7 +55,7 @@ pub(crate) struct DataDivergence {
     snapshot_file_positions: BTreeMap<InputIndex, PositionInRaftLog>,
     /// Whether the WALs of the data dirs that differ have an entry in common, which excludes a
     /// restore between them.
-    pub do_differing_dirs_share_wal_entries: bool,
+    pub differing_dirs_share_entries: bool,
 }
 
 /// A snapshot file that stands for the member that it was taken from.
@@ -105,14 +105,14 @@ impl DataDivergence {
             voters,
             member_by_input,
             snapshot_file_positions: BTreeMap::new(),
-            do_differing_dirs_share_wal_entries: shares_wal,
+            differing_dirs_share_entries: shares_wal,
         }
     }
 
     /// Returns `self` if the inputs fall into several groups with different data, and `None` if no
     /// divergence was found.
     pub fn none_if_all_agree(self) -> Option<Self> {
-        self.inputs_grouped_by_data.do_inputs_hold_different_data().then_some(self)
+        self.inputs_grouped_by_data.has_different_data().then_some(self)
     }
 
     /// Groups the inputs again, with the snapshot files that stand for members without a data dir.
@@ -436,7 +436,7 @@ impl DataDivergence {
         suspect: InputIndex,
         other_side: InputIndex,
     ) -> bool {
-        let diverged_within_one_log = self.do_differing_dirs_share_wal_entries
+        let diverged_within_one_log = self.differing_dirs_share_entries
             && self.inputs_grouped_by_data.difference_between(suspect, other_side).is_some();
         if !diverged_within_one_log {
             return false;

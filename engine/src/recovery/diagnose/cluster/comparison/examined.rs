@@ -27,8 +27,8 @@ use crate::{
     recovery::diagnose::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
         founded::recent_bootstrap_finding,
-        in_the_way::{files_to_move_if_start_is_possible, has_renamed_member_or_wal_dir},
-        member::{diagnose_without_listing_leftover_files, with_advice_if_meta_header_is_damaged},
+        in_the_way::{files_blocking_start, has_renamed_dir},
+        member::{diagnose_without_leftovers, with_meta_header_advice},
     },
 };
 
@@ -92,7 +92,7 @@ impl Examined {
     /// change, so a member may appear twice. This supplies the name and URLs of a member that was
     /// removed or has a damaged db. The list is empty if there is no WAL, or if the name of this
     /// data dir's member is already known.
-    pub(crate) fn members_in_wal_if_own_name_is_unknown(&self) -> Vec<Member> {
+    pub(crate) fn members_in_wal(&self) -> Vec<Member> {
         let Some(raft_files) = self.opened.as_ref().and_then(Opened::raft_files) else {
             return Vec::new();
         };
@@ -239,7 +239,7 @@ impl InputExaminer<'_> {
     ) -> Result<InitialDiagnosis, AgainstError> {
         let Self { opened, options, progress, .. } = *self;
         let is_running_if_known = datadir::is_running(files)
-            .map(|is_locked| is_locked && datadir::non_etcd_process_locking_db(files).is_none());
+            .map(|is_locked| is_locked && datadir::foreign_lock_holder(files).is_none());
         let received_dbs = opened.received(options.access, progress)?;
         let mut unused_files = opened.strays(options.access)?;
 
@@ -264,7 +264,7 @@ impl InputExaminer<'_> {
             received_dbs: &received_dbs,
             unused_files: &unused_files,
         };
-        let diagnosis = diagnose_without_listing_leftover_files(&evidence).map_err(Error::from)?;
+        let diagnosis = diagnose_without_leftovers(&evidence).map_err(Error::from)?;
 
         // For an empty member, the diagnosis uses the received db.
         let covers_received_dbs = diagnosis.verdict == Verdict::Empty;
@@ -294,7 +294,7 @@ impl InputExaminer<'_> {
         let is_wal_replayed = self.opened.wal_replay().is_some();
 
         let mut diagnosis = salvage_only_diagnosis(
-            verification.findings.iter().map(with_advice_if_meta_header_is_damaged).collect(),
+            verification.findings.iter().map(with_meta_header_advice).collect(),
         );
         if verification.is_usable() {
             let recovery_method = match self.opened.member_files() {
@@ -365,7 +365,7 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
         diagnosis.findings.push(redacted::finding(Severity::Warning, "this"));
     }
 
-    let has_lost_delta_snapshots = opened.highest_revision_lost_from_backup.is_some();
+    let has_lost_delta_snapshots = opened.max_lost_revision.is_some();
     if has_lost_delta_snapshots {
         worsen_verdict(diagnosis, Verdict::RecoverableWithLoss);
     }
@@ -375,20 +375,20 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 /// start on it with all of its data.
 fn files_blocking_start(opened: &Opened, facts: &Facts) -> Option<Vec<PathBuf>> {
     let has_all_data = facts.verdict()? <= Verdict::Recoverable;
-    if !has_all_data || has_renamed_member_or_wal_dir(opened) {
+    if !has_all_data || has_renamed_dir(opened) {
         return None;
     }
 
     let is_rebuilt_from_wal = facts.recovery_methods().first() == Some(&Way::FromWal);
     let is_wal_known_to_be_right =
-        !facts.recovery_methods().is_empty() && !facts.has_unresolved_db_wal_conflict();
+        !facts.recovery_methods().is_empty() && !facts.has_db_wal_conflict();
     let is_db_proven_wrong = facts.db_contradicts_wal() && is_wal_known_to_be_right;
     let would_etcd_serve_wrong_db = is_db_proven_wrong && !is_rebuilt_from_wal;
     if would_etcd_serve_wrong_db {
         return None;
     }
 
-    files_to_move_if_start_is_possible(opened, is_rebuilt_from_wal)
+    files_blocking_start(opened, is_rebuilt_from_wal)
 }
 
 fn stored_cluster_version(opened: &Opened) -> Option<Version> {

@@ -190,7 +190,7 @@ impl Facts {
     }
 
     /// Whether the db and the WAL give different states, and the files do not show which is right.
-    pub(crate) fn has_unresolved_db_wal_conflict(&self) -> bool {
+    pub(crate) fn has_db_wal_conflict(&self) -> bool {
         self.recovery_methods().len() > 1
     }
 

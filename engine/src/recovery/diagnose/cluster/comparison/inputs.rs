@@ -82,10 +82,7 @@ impl<'i> RecoveryInputs<'i> {
 
     /// Copies the facts, so that a subset of the data dirs can be compared. The other dirs are
     /// blanked rather than removed, so that the indexes stay valid. Backup files are always kept.
-    pub fn facts_ignoring_unselected_dirs(
-        &self,
-        is_selected: impl Fn(InputIndex) -> bool,
-    ) -> Vec<Facts> {
+    pub fn selected_facts(&self, is_selected: impl Fn(InputIndex) -> bool) -> Vec<Facts> {
         let mut copies = Vec::new();
         for (input, facts) in self.facts.with_input_indexes() {
             if is_selected(input) || facts.is_backup_file {
@@ -120,7 +117,7 @@ impl<'i> RecoveryInputs<'i> {
                 path: &facts.path,
                 opened: opened.as_ref().ok_or(open_error),
                 is_intact: has_intact_db || is_intact_and_empty,
-                unchosen_files_in_backup_folder: self
+                unchosen_files: self
                     .settings
                     .unselected_backups
                     .for_input(input)
@@ -147,7 +144,7 @@ impl<'i> RecoveryInputs<'i> {
     /// directory that the user gave for this input, if any.
     pub fn reopen_options(&self, input: InputIndex) -> Options {
         let wal_dir = self.facts.for_input(input).and_then(|facts| facts.given_wal_dir.clone());
-        let file_access_options = self.settings.read_options.with_only_file_access_options();
+        let file_access_options = self.settings.read_options.file_access_only();
         Options { wal_dir, ..file_access_options }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     contents::Contents,
     facts::Facts,
     history::{Relation, relate, share_entries},
-    survey::{Kinship, Parting},
+    survey::{HistorySplit, Kinship},
 };
 use crate::{
     base::{collections::StableSort, ids::ClusterId},
@@ -15,12 +15,12 @@ use crate::{
 };
 
 impl Kinship {
-    pub(crate) fn from_histories(groups: &[Vec<InputIndex>], splits: Vec<Parting>) -> Self {
+    pub(crate) fn from_histories(groups: &[Vec<InputIndex>], splits: Vec<HistorySplit>) -> Self {
         Self::Histories { groups: groups.to_vec(), partings: splits }
     }
 
     /// The inputs of each cluster or history. Empty if there is only one.
-    pub(crate) fn inputs_by_history_if_several(&self) -> Vec<Vec<InputIndex>> {
+    pub(crate) fn history_groups(&self) -> Vec<Vec<InputIndex>> {
         match self {
             Self::One => Vec::new(),
             Self::Clusters(clusters) => clusters.iter().map(|(_, group)| group.clone()).collect(),
@@ -29,7 +29,7 @@ impl Kinship {
     }
 }
 
-impl Parting {
+impl HistorySplit {
     pub(crate) const UNKNOWN_RAFT_INDEX: Option<u64> = None;
 
     pub(crate) fn between(a: InputIndex, b: InputIndex, split_index: Option<u64>) -> Self {
@@ -109,7 +109,7 @@ fn find_split_from_group(
     contents: &Contents,
     group: &[InputIndex],
     input: InputIndex,
-) -> Option<Parting> {
+) -> Option<HistorySplit> {
     group
         .iter()
         .find_map(|&grouped_input| find_history_split(facts, contents, grouped_input, input))
@@ -123,17 +123,18 @@ fn find_history_split(
     contents: &Contents,
     input_a: InputIndex,
     input_b: InputIndex,
-) -> Option<Parting> {
+) -> Option<HistorySplit> {
     let facts_a = facts.for_input(input_a)?;
     let facts_b = facts.for_input(input_b)?;
     let log_a = facts_a.log.as_ref()?;
     let log_b = facts_b.log.as_ref()?;
     if let Some(Relation::Split { at: split_index }) = relate(facts_a, facts_b) {
-        return Some(Parting::between(input_a, input_b, split_index));
+        return Some(HistorySplit::between(input_a, input_b, split_index));
     }
 
     let difference = contents.difference_between(input_a, input_b)?;
     let logs_share_entries = || share_entries(log_a, log_b);
     let data_shows_split = !difference.may_be_damage() && !logs_share_entries();
-    data_shows_split.then(|| Parting::between(input_a, input_b, Parting::UNKNOWN_RAFT_INDEX))
+    data_shows_split
+        .then(|| HistorySplit::between(input_a, input_b, HistorySplit::UNKNOWN_RAFT_INDEX))
 }

@@ -133,7 +133,7 @@ impl Examined {
     /// Returns the etcd releases that would refuse this data dir, each with its reason, to warn
     /// before an upgrade or downgrade. Only releases within one minor version of the one that wrote
     /// the files are considered. The list is empty if that one is unknown or untested.
-    pub(crate) fn adjacent_releases_that_refuse_to_start(&self) -> Vec<Refusal> {
+    pub(crate) fn adjacent_refusals(&self) -> Vec<Refusal> {
         let is_untested = self.opened.as_ref().and_then(Opened::newer_release).is_some();
         if is_untested {
             return Vec::new();

@@ -250,9 +250,9 @@ impl ReplayCheck<'_> {
             return Ok(DbAtFault::Unknown);
         }
 
-        let older_may_lack_records = mismatch.base_db_may_have_lost_records;
+        let older_may_lack_records = mismatch.base_may_lack_records;
         // A stale page may have brought back, in the older db, what the newer one lacks.
-        let older_may_have_stale_records = mismatch.base_db_may_have_stale_records;
+        let older_may_have_stale_records = mismatch.base_may_be_stale;
         let is_older_db_reliable = is_rebuilt_from_wal(self.older)
             || !(older_may_lack_records || older_may_have_stale_records);
         let is_at_worst_stale_backup = self.older.is_snapshot() && !older_may_lack_records;
@@ -268,9 +268,9 @@ impl ReplayCheck<'_> {
     /// Whether the older db may have lost records, while the replay reproduces all that the newer
     /// db has up to the older one's revision.
     fn can_older_loss_explain(&self, mismatch: &ReplayMismatch) -> bool {
-        let older_may_lack_records = mismatch.base_db_may_have_lost_records;
+        let older_may_lack_records = mismatch.base_may_lack_records;
         let older_revision = self.older_db.key_space.current_revision();
-        let first_unreproduced = mismatch.first_db_revision_not_reproduced;
+        let first_unreproduced = mismatch.first_unreproduced_revision;
         let shares_older_revisions =
             first_unreproduced.is_none_or(|revision| revision > older_revision);
 
@@ -314,7 +314,7 @@ impl ReplayCheck<'_> {
 
         let revision_in_member_db = member_replay.revision_before_replay;
         let has_written_since_restore = revision_in_member_db > start_revision;
-        let backup_may_lack_records = mismatch.base_db_may_have_lost_records;
+        let backup_may_lack_records = mismatch.base_may_lack_records;
         let is_backup_likely_restore_source =
             || looks_like_user_chosen_bump(start_revision - backup_revision);
         let has_member_lost_writes = mismatch.is_explained_by_lost_writes()

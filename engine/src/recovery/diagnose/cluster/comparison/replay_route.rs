@@ -113,7 +113,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
         let is_only_voter = input.wal_replay().is_some_and(|replay| replay.is_member_only_voter());
         // `--force-new-cluster` reused the indexes that it discarded, and a server may have skipped
         // the new entries there. So no replay can cross them.
-        let last_reused_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
+        let last_reused_index = wal.last_force_discarded_index(is_only_voter);
         if let Some(reused_index) = last_reused_index {
             entries.retain(|entry| entry.index > reused_index);
         }

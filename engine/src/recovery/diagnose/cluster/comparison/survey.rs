@@ -21,7 +21,7 @@ use crate::{
 
 /// Two inputs whose histories have split, and where they did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Parting {
+pub struct HistorySplit {
     pub one: InputIndex,
     pub other: InputIndex,
     /// Lowest index at which their logs are known to differ, or `None` if only their revisions show
@@ -41,13 +41,13 @@ pub enum Kinship {
         /// The paths with each history. A log that ends before the histories part belongs to both.
         groups: Vec<Vec<InputIndex>>,
         /// One path of each history, for every two histories.
-        partings: Vec<Parting>,
+        partings: Vec<HistorySplit>,
     },
 }
 
 /// Why the dir of a voter does not count for the majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Discount {
+pub enum DistrustReason {
     /// Its log is damaged, incomplete or unreadable.
     Log,
     /// Another dir of the same member is newer.
@@ -81,7 +81,7 @@ pub struct Standing {
     /// The role of the member.
     pub role: Role,
     /// Why its log does not count, or `None` if it does.
-    pub discount: Option<Discount>,
+    pub discount: Option<DistrustReason>,
 }
 
 impl Standing {
@@ -95,23 +95,23 @@ impl Standing {
         self.discount.is_none()
     }
 
-    pub(crate) fn distrust_wal(&mut self, reason: Discount) {
+    pub(crate) fn distrust_wal(&mut self, reason: DistrustReason) {
         self.discount = Some(reason);
     }
 
-    pub(crate) fn has_newer_dir_of_same_member(&self) -> bool {
-        matches!(self.discount, Some(Discount::Older(_)))
+    pub(crate) fn has_newer_copy(&self) -> bool {
+        matches!(self.discount, Some(DistrustReason::Older(_)))
     }
 
     /// Whether the dir is shown to lack entries, votes or terms that its member once wrote.
     pub(crate) fn has_lost_raft_state(&self) -> bool {
-        matches!(self.discount, Some(Discount::RolledBack | Discount::Forgetful))
+        matches!(self.discount, Some(DistrustReason::RolledBack | DistrustReason::Forgetful))
     }
 }
 
 /// Entries that one path has and another one lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Alone {
+pub struct UnsharedEntries {
     pub holding_input: InputIndex,
     pub lacking_input: InputIndex,
     /// Index of the first entry.
@@ -250,7 +250,7 @@ impl Survey {
     /// A survey that only has the `kinship`. The rest has no meaning across several histories.
     pub fn without_quorum(kinship: Kinship, input_count: usize) -> Self {
         // Until its log is compared, an input does not count, as if the log were unreadable.
-        let unchecked = Standing { role: Role::Unknown, discount: Some(Discount::Log) };
+        let unchecked = Standing { role: Role::Unknown, discount: Some(DistrustReason::Log) };
         let standings = vec![unchecked; input_count];
         Self { floor: ProvenCommit::default(), kinship, quorum: None, standings }
     }
@@ -328,9 +328,10 @@ impl Survey {
     fn rank_for_recovery(&self, facts: &[Facts], input: InputIndex) -> Option<RecoveryRank> {
         let dir = facts.for_input(input)?;
         let last_recoverable_entry = dir.last_recoverable_entry()?;
-        let is_outdated_copy = self.standings.for_input(input).is_some_and(|standing| {
-            standing.has_lost_raft_state() || standing.has_newer_dir_of_same_member()
-        });
+        let is_outdated_copy = self
+            .standings
+            .for_input(input)
+            .is_some_and(|standing| standing.has_lost_raft_state() || standing.has_newer_copy());
 
         // A healthy dir ranks no higher than a recoverable one.
         let verdict = dir.verdict().max(Some(Verdict::Recoverable));

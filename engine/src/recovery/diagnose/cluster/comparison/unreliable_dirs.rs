@@ -4,7 +4,7 @@
 use super::{
     facts::{BOOTSTRAP_TERM, Conf, Facts, LogFacts, Position},
     log_facts::{Proposer, RaftVote},
-    survey::{Discount, ProvenCommit, Standing},
+    survey::{DistrustReason, ProvenCommit, Standing},
 };
 use crate::{
     base::{collections::CollectTree, ids::MemberId},
@@ -20,8 +20,12 @@ pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) 
 
 /// Returns why the WAL of `dir` does not count: it is damaged, another dir of the same member is or
 /// may be newer, or the member has lost raft state.
-fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> Option<Discount> {
-    let mut reason = if dir.is_wal_intact() { None } else { Some(Discount::Log) };
+fn find_reason_to_distrust(
+    facts: &[Facts],
+    input: InputIndex,
+    dir: &Facts,
+) -> Option<DistrustReason> {
+    let mut reason = if dir.is_wal_intact() { None } else { Some(DistrustReason::Log) };
 
     for (other_input, other_dir) in facts.with_input_indexes() {
         let is_same_member = dir.member.is_some() && other_dir.member == dir.member;
@@ -34,14 +38,14 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
             || (raft_progress(other_dir) == raft_progress(dir) && other_input < input);
         let may_other_be_newer = other_dir.log.is_some() && !other_dir.is_wal_intact();
         if is_other_preferred {
-            reason = Some(Discount::Older(other_input));
+            reason = Some(DistrustReason::Older(other_input));
         } else if may_other_be_newer && reason.is_none() {
-            reason = Some(Discount::Doubtful(other_input));
+            reason = Some(DistrustReason::Doubtful(other_input));
         }
     }
 
     if reason.is_none() && has_relevant_state_loss(facts, dir) {
-        reason = Some(Discount::Forgetful);
+        reason = Some(DistrustReason::Forgetful);
     }
 
     reason
@@ -164,7 +168,7 @@ pub(super) fn distrust_rolled_back_leaders(
         };
 
         if standing.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
-            standing.distrust_wal(Discount::RolledBack);
+            standing.distrust_wal(DistrustReason::RolledBack);
         }
     }
 }
@@ -214,7 +218,7 @@ pub(super) fn distrust_rolled_back_voters(
 
     for dir in lagging_dirs {
         if dir.facts.is_voter_in(conf) {
-            dir.standing.distrust_wal(Discount::RolledBack);
+            dir.standing.distrust_wal(DistrustReason::RolledBack);
         }
     }
 }

@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 
 use super::{
     facts::Facts,
-    survey::{Alone, Kinship, Survey, last_log_entry},
+    survey::{Kinship, Survey, UnsharedEntries, last_log_entry},
 };
 use crate::recovery::input_index::{InputIndex, PerInput};
 
-impl Alone {
+impl UnsharedEntries {
     pub(crate) fn entries_missing_from(
         lacking_input: InputIndex,
         holding_input: InputIndex,
@@ -21,7 +21,7 @@ impl Alone {
 impl Survey {
     /// Lists the raft entries that each of two histories has since they split, to show what
     /// recovering from the other would lose.
-    pub fn entries_since_splits(&self, facts: &[Facts]) -> Vec<Alone> {
+    pub fn entries_since_splits(&self, facts: &[Facts]) -> Vec<UnsharedEntries> {
         let Kinship::Histories { partings: splits, .. } = self.kinship() else { return Vec::new() };
 
         let mut ranges = Vec::new();
@@ -55,11 +55,15 @@ fn unshared_tail(
     holding_input: InputIndex,
     lacking_input: InputIndex,
     first_index: u64,
-) -> Option<Alone> {
+) -> Option<UnsharedEntries> {
     let last_index = last_log_entry(facts, holding_input)?.index;
     if last_index < first_index {
         return None;
     }
 
-    Some(Alone::entries_missing_from(lacking_input, holding_input, first_index..=last_index))
+    Some(UnsharedEntries::entries_missing_from(
+        lacking_input,
+        holding_input,
+        first_index..=last_index,
+    ))
 }

@@ -12,7 +12,7 @@ use crate::{
             baseline::Baseline,
             facts::{Facts, LogFacts},
             history::{Relation, relate},
-            survey::{Discount, Kinship, Survey},
+            survey::{DistrustReason, Kinship, Survey},
         },
     },
     recovery::input_index::InputIndex,
@@ -195,7 +195,7 @@ fn an_older_copy_beside_a_members_own_dir_does_not_count() {
         detected_copies += usize::from(
             survey.standings()[copy_position]
                 .discount
-                .is_some_and(|reason| matches!(reason, Discount::Older(_))),
+                .is_some_and(|reason| matches!(reason, DistrustReason::Older(_))),
         );
         let chosen = inputs[best_member(&survey, &inputs).unwrap()].member.unwrap().0 as usize - 1;
         if quorum.complete {
@@ -227,8 +227,9 @@ fn a_member_whose_files_are_an_older_copy_is_found_where_the_votes_prove_it() {
         let inputs: Vec<Facts> = raft.nodes.iter().map(|node| raft.facts_of(node)).collect();
         let survey = Survey::new(&inputs);
         assert_eq!(*survey.kinship(), Kinship::One, "seed {seed}");
-        let is_rolled_back =
-            |position: usize| survey.standings()[position].discount == Some(Discount::RolledBack);
+        let is_rolled_back = |position: usize| {
+            survey.standings()[position].discount == Some(DistrustReason::RolledBack)
+        };
         if !(0..3).any(is_rolled_back) {
             continue;
         }
