@@ -1,7 +1,6 @@
 //! Provides what every other layer builds on: bytes, files, progress and findings. Nothing here
 //! knows a file format.
 
-pub(crate) mod collections;
 pub(crate) mod crc32c;
 pub(crate) mod edited;
 pub mod finding;

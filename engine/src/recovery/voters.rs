@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    base::collections::{CollectTree, StableSort, set_of},
     base::ids::MemberId,
     keyspace::schema::{MetaRecords, members::Member},
 };
@@ -69,7 +68,7 @@ pub(crate) fn decide(
     // A member publishes its client URLs when it starts.
     let db_records_starts = stored.members.iter().any(|member| !member.client_urls.is_empty());
     let voters: Option<BTreeSet<u64>> =
-        stored.voters.as_ref().map(|voters| voters.iter().copied().collect_set());
+        stored.voters.as_ref().map(|voters| voters.iter().copied().collect::<BTreeSet<_>>());
 
     for member in stored.members.iter().filter(|member| !member.peer_urls.is_empty()) {
         let is_voter =
@@ -97,8 +96,9 @@ pub(crate) fn decide(
         membership.dropped.push((member.clone(), reason));
     }
 
-    let (mut names, _) =
-        assign_unique_names(&membership.members.iter().map(|it| (it.id, it.clone())).collect_map());
+    let (mut names, _) = assign_unique_names(
+        &membership.members.iter().map(|it| (it.id, it.clone())).collect::<BTreeMap<_, _>>(),
+    );
     for member in &mut membership.members {
         member.name = names.remove(&member.id).unwrap_or_default();
     }
@@ -110,7 +110,7 @@ impl OldMembership {
     /// Collects what a db says without a log. Its stored raft configuration is only used if it fits
     /// the `members`.
     pub fn of_db(members: Vec<Member>, meta: &MetaRecords) -> Self {
-        let ids: BTreeSet<u64> = members.iter().map(|member| member.id.0).collect_set();
+        let ids: BTreeSet<u64> = members.iter().map(|member| member.id.0).collect();
         // A restore leaves the configuration of the old cluster in the db. From 3.6 on, a server
         // has exactly the db's members.
         let current_conf = meta.conf_state.as_ref().filter(|conf| {
@@ -132,7 +132,7 @@ impl NewMembership {
     /// Formats the members as `name=url,…`, sorted by name.
     pub fn initial_cluster(&self) -> String {
         let mut members: Vec<&Member> = self.members.iter().collect();
-        members.stable_sort_by_key(|member| &member.name);
+        members.sort_by_key(|member| &member.name);
         let pairs = members
             .into_iter()
             .flat_map(|member| member.peer_urls.iter().map(|url| format!("{}={url}", member.name)));
@@ -161,7 +161,7 @@ impl NewMembership {
     fn apply_settings(&mut self, settings: &Settings) -> Result<(), String> {
         let Settings { own, others, is_from_joining } = settings;
         let mut addresses: BTreeMap<usize, &Address> =
-            others.iter().filter_map(|other| Some((self.find(other)?, other))).collect_map();
+            others.iter().filter_map(|other| Some((self.find(other)?, other))).collect();
         let Some(index) = self.find(own) else {
             return self.replace_members(settings, addresses.is_empty());
         };
@@ -224,7 +224,7 @@ impl NewMembership {
 
 impl Address {
     fn has_urls_of(&self, member: &Member) -> bool {
-        set_of(&self.urls) == set_of(&member.peer_urls)
+        BTreeSet::from_iter(&self.urls) == BTreeSet::from_iter(&member.peer_urls)
     }
 }
 
@@ -280,5 +280,5 @@ pub(crate) fn assign_unique_names(
     }
 
     let shared = name_counts.into_iter().filter(|(_, count)| *count > 1);
-    (names, shared.map(|(name, _)| name.to_owned()).collect_set())
+    (names, shared.map(|(name, _)| name.to_owned()).collect::<BTreeSet<_>>())
 }

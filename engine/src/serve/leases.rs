@@ -6,7 +6,6 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{Error, Served, state::State, write::Transaction};
 use crate::{
-    base::collections::StableSort,
     formats::pb::{
         leasepb::Lease,
         requestpb::{LeaseGrantRequest, LeaseRevokeRequest},
@@ -26,7 +25,7 @@ impl Served {
     pub fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
         self.read(|state| {
             let mut leases = state.all_leases()?;
-            leases.stable_sort_by_key(|lease| (state.seconds_left(lease), lease.id));
+            leases.sort_by_key(|lease| (state.seconds_left(lease), lease.id));
             let leases = leases.iter().map(|lease| LeaseStatus { id: lease.id }).collect();
             Ok(LeaseLeasesResponse { header: Some(state.header()), leases })
         })

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Error;
-use crate::base::collections::CollectTree;
 use crate::formats::pb::txnpb::{Request, TxnId, TxnRequest};
 
 /// The keys that a branch can change.
@@ -81,7 +80,7 @@ impl<'t> ChangedKeys<'t> {
     /// same key.
     fn add_nested(&mut self, branches: [Self; 2]) -> Result<(), Error> {
         let [then, otherwise] = branches;
-        let all_puts: BTreeSet<&[u8]> = then.puts.union(&otherwise.puts).copied().collect_set();
+        let all_puts: BTreeSet<&[u8]> = then.puts.union(&otherwise.puts).copied().collect();
         all_puts.into_iter().try_for_each(|key| self.put(key))?;
         for deletions in [then.deletions, otherwise.deletions] {
             self.deletions.keys.extend(deletions.keys);

@@ -1,10 +1,9 @@
 //! Combines the file with the writes of clients into the state that requests see.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, collections::BTreeSet, ops::Range};
 
 use super::{Error, Served, changes::Changes};
 use crate::{
-    base::collections::CollectTree,
     formats::pb::{rpcpb::ResponseHeader, wire::KeyValueRef},
     input::replay::{
         kv::{Condition, Interval, Keys, LeaseKeys},
@@ -149,7 +148,7 @@ impl Keys for View<'_> {
 
     fn keys_of_lease(&self, lease: i64) -> Result<Option<Cow<'_, LeaseKeys>>, mvcc::Error> {
         let attached = self.leased_keys(|attached_to| attached_to == lease)?;
-        let keys = attached.iter().cloned().collect_set();
+        let keys = attached.iter().cloned().collect::<BTreeSet<_>>();
         Ok(Some(Cow::Owned(LeaseKeys { keys, attached })))
     }
 }

@@ -7,7 +7,6 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{BLOCK_BYTES, Others};
-use crate::base::collections::CollectTree;
 use crate::base::source::{evict, is_cached, load};
 
 /// The unit of loading and eviction, in bytes.
@@ -35,7 +34,7 @@ impl Window {
         // The key index reads half a region for each thread in a wave, and may return to the
         // previous wave.
         Self::new(
-            cold.map(|(_, number)| number).collect_set(),
+            cold.map(|(_, number)| number).collect::<BTreeSet<_>>(),
             8 + 2 * rayon::current_num_threads(),
         )
     }

@@ -17,7 +17,7 @@ use rustix::{
 };
 
 use super::{final_name, names::TEMP_INFIX, parent};
-use crate::base::{collections::StableSort, os};
+use crate::base::os;
 
 /// Locks a temporary file or directory, and retries for a moment if the lock is taken. A failure is
 /// ignored: without the lock, other runs merely cannot tell the file from leftovers.
@@ -44,7 +44,7 @@ pub fn remains(target: &Path) -> Vec<PathBuf> {
         .map(|entry| entry.path())
         .filter(|path| is_abandoned(path))
         .collect();
-    leftovers.stable_sort();
+    leftovers.sort();
     leftovers
 }
 

@@ -12,7 +12,6 @@ use super::{
     HostPort,
     escape::{self, Part},
 };
-use crate::base::collections::StableSort;
 
 /// A peer URL. Compared and sorted by its text, as etcd does.
 #[derive(Clone, Debug)]
@@ -94,7 +93,7 @@ impl PeerUrl {
     /// If etcd refuses one of the URLs. It also refuses an empty item.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, UrlError> {
         let mut urls = text.split(',').map(Self::parse).collect::<Result<Vec<_>, _>>()?;
-        urls.stable_sort();
+        urls.sort();
         Ok(urls)
     }
 

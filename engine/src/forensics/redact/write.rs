@@ -13,7 +13,6 @@ use super::{
     survey::{Survey, View},
 };
 use crate::{
-    base::collections::StableSort,
     base::finding::{Code, Finding, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
@@ -157,7 +156,7 @@ pub fn redact_file(
     let missing_findings = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
         let order = |a: &Finding, b: &Finding| (&a.place, a.code).cmp(&(&b.place, b.code));
         let mut sorted: Vec<&Finding> = among.iter().collect();
-        sorted.stable_sort_by(|a, b| order(a, b));
+        sorted.sort_by(|a, b| order(a, b));
         let is_among = |finding: &&Finding| {
             let start = sorted.partition_point(|other| order(other, finding).is_lt());
             let near = sorted.iter().skip(start);

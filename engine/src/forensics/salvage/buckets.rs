@@ -9,7 +9,6 @@ use super::{
     small::fits_bucket,
 };
 use crate::{
-    base::collections::CollectTree,
     base::progress::Interrupted,
     formats::bolt::{
         PageId,
@@ -34,7 +33,7 @@ pub(super) fn small_bucket_names(
     listed: &BTreeMap<Vec<u8>, ListedBucket<'_>>,
 ) -> BTreeSet<Vec<u8>> {
     let known = bucket::ALL.iter().map(|name| name.as_bytes().to_vec());
-    let mut names: BTreeSet<_> = known.chain(listed.keys().cloned()).collect_set();
+    let mut names: BTreeSet<_> = known.chain(listed.keys().cloned()).collect();
     names.remove(bucket::KEY.as_bytes());
     names
 }
@@ -87,7 +86,7 @@ impl<'a> SmallBucket<'a> {
         if let Some(older) = older.filter(|older| older.from == BucketFrom::Tree) {
             // If both have a record, the one from the newer tree wins.
             return (
-                older.records.clone().into_iter().chain(records).collect_map(),
+                older.records.clone().into_iter().chain(records).collect::<BTreeMap<_, _>>(),
                 BucketFrom::OlderTree,
             );
         }

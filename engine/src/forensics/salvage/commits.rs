@@ -11,7 +11,6 @@ use super::{
     root::{ListedBucket, Root},
 };
 use crate::{
-    base::collections::CollectTree,
     base::{progress::Interrupted, raw::Raw},
     formats::bolt::salvage::{Pages, Tree},
     keyspace::rewrite::Records,
@@ -108,7 +107,7 @@ impl SalvagedCommit {
                 min_scheduled_revision: min_scheduled,
                 scheduled_revision_upper_bound: Some(min_scheduled),
             },
-            non_key_buckets: small.iter().filter_map(salvage_bucket).collect_map(),
+            non_key_buckets: small.iter().filter_map(salvage_bucket).collect(),
             has_freed_root: false,
         })
     }

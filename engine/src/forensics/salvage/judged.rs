@@ -4,7 +4,6 @@ use serde::Serialize;
 
 use super::json;
 use crate::{
-    base::collections::StableSort,
     base::finding::{Code, Finding, Place, Severity},
     formats::bolt::{self, Db},
     keyspace::mvcc::{KeyName, Record},
@@ -54,7 +53,7 @@ pub fn damaged_records(
         damaged.push(DamagedRecord { revision, code, message, key });
     }
 
-    damaged.stable_sort_by(|one, other| {
+    damaged.sort_by(|one, other| {
         (one.revision, one.code, &one.message).cmp(&(other.revision, other.code, &other.message))
     });
     Ok(damaged)

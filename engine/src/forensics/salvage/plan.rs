@@ -17,7 +17,6 @@ use super::{
     unknown::take_census,
 };
 use crate::{
-    base::collections::StableSort,
     base::limits::Limits,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
@@ -290,7 +289,7 @@ fn page_losses(
             .extend(misnamed.map(|(page, names)| MisnamedPage { page: *page, names: *names }));
     }
 
-    losses.lost.stable_sort_by_key(|lost| (lost.first, lost.count));
+    losses.lost.sort_by_key(|lost| (lost.first, lost.count));
     losses.lost.dedup();
     losses.misnamed.sort_unstable();
     losses

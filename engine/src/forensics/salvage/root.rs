@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::{record::revision, report::Tree};
 use crate::{
-    base::collections::StableSort,
     base::progress::{Interrupted, Progress},
     base::raw::Raw,
     formats::bolt::{
@@ -149,7 +148,7 @@ pub(super) fn recognise_roots<'a>(pages: &Pages<'a>, candidates: &[Candidate]) -
 type Ranked<'a> = (std::cmp::Reverse<(u64, i64)>, PageId, Root<'a>);
 
 fn keep_best(roots: &mut Vec<Ranked<'_>>) {
-    roots.stable_sort_by_key(|(rank, page, _)| (*rank, *page));
+    roots.sort_by_key(|(rank, page, _)| (*rank, *page));
     roots.truncate(MAX_ROOTS);
 }
 

@@ -10,7 +10,6 @@ use super::{
     tree_records::StoredRecord,
 };
 use crate::{
-    base::collections::StableSort,
     formats::bolt::salvage::{Gap, Pages},
     keyspace::schema::{RecordKey, Revision},
 };
@@ -133,7 +132,7 @@ impl<'a> Sources<'a> {
             gap.from <= leaf.last && gap.to.is_none_or(|to| leaf.first < to)
         };
         loose.retain(|leaf| trust.include_freed || gaps.iter().any(|gap| may_fill(leaf, gap)));
-        loose.stable_sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
+        loose.sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
 
         let last = loose.iter().filter(|leaf| leaf.is_whole).map(|leaf| leaf.last).max();
         let committed_in_loose = last.zip(trust.max_unfinished).map(|(last, unfinished)| {

@@ -8,7 +8,6 @@ use super::{
     report::{BucketFrom, BucketReport, RecordCounts, Report},
 };
 use crate::{
-    base::collections::StableSort,
     base::progress::Progress,
     formats::bolt::write::{BucketOptions, Fill, Options, PageSize, Unsealed, Writer},
     keyspace::rewrite::Records,
@@ -87,7 +86,7 @@ impl Plan<'_> {
             records: tree + found,
         };
         self.buckets.push(keys);
-        self.buckets.stable_sort_by(|one, other| one.name.cmp(&other.name));
+        self.buckets.sort_by(|one, other| one.name.cmp(&other.name));
         let compact_revision = self.compact_revision();
         Report {
             records: merged.records,

@@ -1,7 +1,7 @@
 //! Finds the one backup among the files that a walk visits, and keeps it in temporary files.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::Read,
     path::{Path, PathBuf},
 };
@@ -17,7 +17,6 @@ use super::{
     walk::{self, Walk},
 };
 use crate::{
-    base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::progress::Progress,
@@ -473,7 +472,7 @@ impl Search<'_> {
         let noun = candidate.noun();
         let Candidate { files, transit, series, .. } = candidate;
         let mut files: BTreeMap<_, _> =
-            files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect_map();
+            files.into_iter().filter_map(|(file, kept)| Some((file, kept?))).collect();
         let (entry, kept) = match (files.remove(""), series.1) {
             (Some(file), _) => (name.as_str(), Kept::File(file)),
             (None, Some(series)) => (names::data_dir(&name).0, Kept::Series(series)),
@@ -576,7 +575,7 @@ impl Search<'_> {
 fn drop_nested(candidates: &mut Vec<(String, Candidate)>, folder: fn(&str) -> &str) {
     let is_owner = |(name, candidate): &&(String, Candidate)| {
         let dir = Path::new(name);
-        let tree = set_of(candidate.files.keys().map(|file| dir.join(file)));
+        let tree = BTreeSet::from_iter(candidate.files.keys().map(|file| dir.join(file)));
         tree.is_member(dir) || tree.is_data_dir(Path::new(names::root_dir(name)))
     };
     let owners = Vec::from_iter(candidates.iter().filter(is_owner).map(|(name, _)| name.clone()));

@@ -6,7 +6,6 @@ use std::{
 };
 
 use super::{Error, Stored, Unpacking, series};
-use crate::base::collections::StableSort;
 
 /// What lies directly in a folder, each kind sorted by name.
 #[derive(Debug, Default)]
@@ -44,9 +43,9 @@ impl Unpacking {
             }
             None => list_local_dir(dir)?,
         };
-        folder.files.stable_sort_by(|left, right| left.path.cmp(&right.path));
-        folder.folders.stable_sort();
-        folder.others.stable_sort();
+        folder.files.sort_by(|left, right| left.path.cmp(&right.path));
+        folder.folders.sort();
+        folder.others.sort();
         Ok(folder)
     }
 

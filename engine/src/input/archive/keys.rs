@@ -1,7 +1,7 @@
 //! Encrypts and decrypts files with age.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     fmt,
     io::{self, Write},
     path::{Path, PathBuf},
@@ -21,9 +21,7 @@ use super::{
     unpacking::BadBlock,
     work_factor,
 };
-use crate::{
-    base::collections::set_of, base::edited, input::container::ReadAt, keyspace::snapshot::Digest,
-};
+use crate::{base::edited, input::container::ReadAt, keyspace::snapshot::Digest};
 
 type Identity = Arc<dyn age::Identity + Send + Sync>;
 type Recipient = Arc<dyn age::Recipient + Send + Sync>;
@@ -182,7 +180,7 @@ impl Recipients {
     /// A hash that identifies the set of public keys, in whatever order they were given. It says
     /// nothing about a passphrase.
     pub(crate) fn fingerprint(&self) -> String {
-        let keys = set_of(self.0.keys.iter().map(|(text, _)| text.as_str()));
+        let keys = BTreeSet::from_iter(self.0.keys.iter().map(|(text, _)| text.as_str()));
         Digest::of(Vec::from_iter(keys).join("\n").as_bytes()).to_string()
     }
 

@@ -11,7 +11,6 @@ use memchr::{memchr, memchr_iter, memmem, memrchr};
 
 use super::{FORMAT_DETECTION_BYTES, bounds::db_bytes, compression::Compression, stream::is_zip};
 use crate::{
-    base::collections::StableSort,
     base::{raw::Raw, source::Pieces},
     formats::bolt::{layout::MAGIC, meta::RawMeta},
     input::{container::ReadAt as _, datadir::is_tar},
@@ -119,7 +118,7 @@ pub(super) fn split_parts(path: &Path) -> Option<Vec<PathBuf>> {
     let names = names.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let mut names: Vec<String> =
         names.filter(|name| name.len() == own_name.len() && name.starts_with(stem)).collect();
-    names.stable_sort();
+    names.sort();
 
     // The first part is the nearest one, up to `path`, that begins with a meta page.
     let own_index = names.iter().position(|name| name == own_name)?;

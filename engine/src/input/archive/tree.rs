@@ -15,7 +15,6 @@ use super::{
     walk::has_layer,
 };
 use crate::{
-    base::collections::CollectTree,
     base::progress::Progress,
     base::source::{self, Access, Pieces, Source},
     input::datadir::{self, Located, MemberFiles, Tree},
@@ -39,8 +38,10 @@ impl PackedTree {
         (root, files): (&str, BTreeMap<String, Spool>),
         unpacking: &Unpacking,
     ) -> Arc<Self> {
-        let files =
-            files.into_iter().map(|(name, spool)| (archive.join(name), spool)).collect_map();
+        let files = files
+            .into_iter()
+            .map(|(name, spool)| (archive.join(name), spool))
+            .collect::<BTreeMap<_, _>>();
         let tree = Arc::new(Self { root: archive.join(root), files });
         let mut trees = unpacking.trees.lock().unwrap_or_else(PoisonError::into_inner);
         trees.retain(|tree| tree.strong_count() > 0);

@@ -6,7 +6,6 @@ use rayon::prelude::*;
 
 use super::{Container, Manifest, frames::Chunk, layout::Section, read::overlaps};
 use crate::{
-    base::collections::StableSort,
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
     base::text::visible,
@@ -84,7 +83,7 @@ impl Container {
 
         let damaged = numbers.par_bridge().map(check).filter_map(Result::transpose);
         let mut damaged: Vec<_> = damaged.collect::<io::Result<_>>()?;
-        damaged.stable_sort_by_key(|it| it.number);
+        damaged.sort_by_key(|it| it.number);
 
         let has_loss = damaged.iter().any(|chunk| !chunk.lost.is_empty());
         let knows_keys = has_loss && self.find_lost_keys(&mut damaged)?;

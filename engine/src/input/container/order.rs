@@ -3,7 +3,11 @@
 //! They follow each block of the index in a frame that zstd skips, so a reader need not know them.
 //! They are a hint: whoever uses them must confirm them with the pages.
 
-use std::{collections::BTreeMap, io, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::Range,
+};
 
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -13,7 +17,6 @@ use super::{
     read::section,
     zstd,
 };
-use crate::base::collections::set_of;
 use crate::keyspace::schema::{RecordKey, Revision};
 
 /// The length in bytes of the key that precedes the record of a put on its page.
@@ -75,7 +78,7 @@ impl Container {
             |key: &&[u8]| first_entries.partition_point(|first| first.key <= *key).checked_sub(1);
 
         let mut found = 0;
-        for number in set_of(writes.keys().filter_map(block_of)) {
+        for number in BTreeSet::from_iter(writes.keys().filter_map(block_of)) {
             // The revision is compared first, because keys often share long prefixes.
             let is_wanted = |revision, entry: Entry<'_>| {
                 writes.iter().find(|it| *it.1 == revision && *it.0 == entry.key)

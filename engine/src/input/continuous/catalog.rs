@@ -11,7 +11,6 @@ use super::{
     ArchivedLogFile, BaseSnapshot, ClockChangeNote, FORMAT, WalArchiverRun, names::noted_index,
     order,
 };
-use crate::base::collections::StableSort;
 use crate::input::archive::{Error, FolderListing, Listed, Unpacking};
 
 /// Whether `path` is a continuous archive, or one run of it.
@@ -75,7 +74,7 @@ impl WalArchiverRun {
         let listed = list_or_empty(&self.path, Listed::FilesAndFolders, unpacking)?;
         let mut bases =
             Vec::from_iter(listed.files.iter().filter_map(|file| BaseSnapshot::parse(&file.path)));
-        bases.stable_sort_by_key(|base| (base.index, base.time));
+        bases.sort_by_key(|base| (base.index, base.time));
         let mut folders =
             Vec::from_iter(listed.folders.iter().filter_map(|folder| Self::parse_folder(folder)));
         folders.sort_unstable();
@@ -84,7 +83,7 @@ impl WalArchiverRun {
         let mut steps = Vec::from_iter(paths().filter_map(|path| ClockChangeNote::parse(path)));
         // A writer that has lost the lock may store a late note with the same number as its
         // successor's start note. The start note wins.
-        steps.stable_sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
+        steps.sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
         steps.dedup_by_key(|step| step.number);
 
         let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
@@ -134,7 +133,7 @@ pub fn list_archived_log_files(
             .iter()
             .filter_map(ArchivedLogFile::parse),
     );
-    pieces.stable_sort_by_key(|piece| (piece.preceding_index, Reverse(piece.end.reach())));
+    pieces.sort_by_key(|piece| (piece.preceding_index, Reverse(piece.end.reach())));
     Ok(pieces)
 }
 

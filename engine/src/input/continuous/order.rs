@@ -4,13 +4,12 @@
 //! file system was mounted saw no run.
 
 use super::WalArchiverRun;
-use crate::base::collections::StableSort;
 use crate::input::archive::{Error, Unpacking};
 
 /// Sorts `runs`, the oldest first. If their numbers have restarted, it sorts them by their start
 /// times, and renumbers their timelines so that these never fall.
 pub(super) fn sort(runs: &mut [WalArchiverRun], unpacking: &Unpacking) -> Result<(), Error> {
-    runs.stable_sort_by_key(|run| (run.number, run.started));
+    runs.sort_by_key(|run| (run.number, run.started));
     let mut has_numbering_restarted = false;
     for (run, next) in runs.iter().zip(runs.iter().skip(1)) {
         // A later start alone may come from a wrong clock.
@@ -22,7 +21,7 @@ pub(super) fn sort(runs: &mut [WalArchiverRun], unpacking: &Unpacking) -> Result
         return Ok(());
     }
 
-    runs.stable_sort_by_key(|run| run.started);
+    runs.sort_by_key(|run| run.started);
     let original = runs.to_vec();
     let mut timeline = original.first().map_or(0, |run| run.timeline_number);
     for (previous, run) in original.iter().zip(runs.iter_mut().skip(1)) {

@@ -11,7 +11,6 @@ use std::{
 };
 
 use crate::{
-    base::collections::StableSort,
     base::{os, raw::Raw},
     formats::wal::{self, Payload, Records, SegmentName, frame},
 };
@@ -235,7 +234,7 @@ fn segments(dir: &Path) -> io::Result<Vec<SegmentName>> {
     for entry in fs::read_dir(dir)? {
         names.extend(entry?.file_name().to_str().and_then(SegmentName::parse));
     }
-    names.stable_sort();
+    names.sort();
     Ok(names)
 }
 

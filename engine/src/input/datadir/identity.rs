@@ -3,7 +3,6 @@
 use std::{fs, io::Read as _, path::Path};
 
 use crate::{
-    base::collections::StableSort,
     base::ids::{ClusterId, MemberId},
     base::os,
     formats::wal::{self, SegmentName},
@@ -31,7 +30,7 @@ pub fn raft_identity(wal_dir: &Path) -> Option<RaftIdentity> {
 
     // Every segment has a metadata record. The newest readable one decides, because it is the one
     // that the member itself reads last.
-    segments.stable_sort_by_key(|(name, _)| std::cmp::Reverse(name.sequence));
+    segments.sort_by_key(|(name, _)| std::cmp::Reverse(name.sequence));
     segments.iter().find_map(|(_, path)| {
         let mut head = Vec::new();
         os::open_input(path).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;

@@ -7,7 +7,6 @@ use std::{
 
 use super::Error;
 use crate::{
-    base::collections::StableSort,
     base::staging::IoError,
     formats::{snapfile::SnapfileName, wal::SegmentName},
 };
@@ -108,11 +107,11 @@ impl MemberFiles {
             }
         }
 
-        files.segments.stable_sort();
-        files.snapfiles.stable_sort();
+        files.segments.sort();
+        files.snapfiles.sort();
         files.snapfiles.reverse();
-        files.received.stable_sort();
-        files.leftovers.stable_sort();
+        files.received.sort();
+        files.leftovers.sort();
         Ok(files)
     }
 

@@ -14,7 +14,6 @@ use super::{
     tree::{Disk, MAX_DIR_ENTRIES, Tree as _},
 };
 use crate::{
-    base::collections::StableSort,
     base::{finding::comma_list_up_to, os, raw::Raw},
     formats::bolt,
 };
@@ -285,10 +284,10 @@ impl Search {
             Near::Database => 1,
             Near::Foreign(_) => 2,
         };
-        self.found.stable_sort_by(|(a, near_a, modified_a), (b, near_b, modified_b)| {
+        self.found.sort_by(|(a, near_a, modified_a), (b, near_b, modified_b)| {
             (rank(near_a), modified_b, a).cmp(&(rank(near_b), modified_a, b))
         });
-        self.denied.stable_sort();
+        self.denied.sort();
 
         let found = self.found.into_iter().map(|(path, near, _)| (path, near)).collect();
         Nearby {

@@ -11,7 +11,6 @@ use super::{
     entry::{Entry, EntryKind},
 };
 use crate::{
-    base::collections::{StableSort, set_of},
     base::os::FlattenedError,
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
@@ -108,7 +107,7 @@ impl<'i> Inventory<'i> {
         if !entries.is_empty() {
             // The member's own files may be links to files beside them.
             let own_files = files.segments.iter().map(|(_, path)| path).chain([&files.db]);
-            let own_files = set_of(own_files.map(|path| real_path(path)));
+            let own_files = BTreeSet::from_iter(own_files.map(|path| real_path(path)));
             entries.retain(|entry| !own_files.contains(&real_path(&entry.path)));
         }
         Ok(entries)
@@ -133,7 +132,7 @@ impl<'i> Inventory<'i> {
         }
 
         self.entries.extend(classify_files(self.files, root));
-        self.entries.stable_sort_by(|a, b| a.path.cmp(&b.path));
+        self.entries.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(self.entries)
     }
 

@@ -18,7 +18,6 @@ use super::{
     unapplied::{find_other_backups, suggest_nearby_archives, wal_chunks_after_base},
 };
 use crate::{
-    base::collections::CollectTree,
     base::progress::Progress,
     input::{archive::Unpacking, datadir::Located},
 };
@@ -82,7 +81,8 @@ fn open_continuous_archive(
 ) -> Result<Opened, Error> {
     let mut opened = archived::open_point_in_time(path, options, progress)?;
 
-    let run_dirs = opened.archiver_runs().iter().map(|run| run.path.clone()).collect_set();
+    let run_dirs =
+        opened.archiver_runs().iter().map(|run| run.path.clone()).collect::<BTreeSet<_>>();
     warn_of_other_backups(&mut opened, &run_dirs, &options.unpacking, progress)?;
     Ok(opened)
 }
@@ -96,7 +96,7 @@ fn open_chain_directory(
 ) -> Result<Opened, Error> {
     let mut opened = delta_chain::open_best_chain(path, directory, options, progress)?;
 
-    let chain_files = directory.files().map(|file| file.path.clone()).collect_set();
+    let chain_files = directory.files().map(|file| file.path.clone()).collect::<BTreeSet<_>>();
     warn_of_other_backups(&mut opened, &chain_files, &options.unpacking, progress)?;
     Ok(opened)
 }

@@ -7,7 +7,6 @@ use std::{
 
 use super::{Error, Opened};
 use crate::{
-    base::collections::StableSort,
     base::finding::{Code, Finding, Place, comma_list_up_to},
     base::progress::Progress,
     input::archive::{self, Listed, UnappliedSource, Unpacking},
@@ -29,7 +28,7 @@ impl Opened {
 
 fn one_warning_per_reason(unapplied_files: &[UnappliedSource]) -> Vec<Finding> {
     let mut sorted_files = Vec::from_iter(unapplied_files);
-    sorted_files.stable_sort_by_key(|file| &file.reason);
+    sorted_files.sort_by_key(|file| &file.reason);
 
     let mut warnings = Vec::new();
     for group in sorted_files.chunk_by(|file, next| file.reason == next.reason) {
@@ -136,7 +135,7 @@ pub(super) fn suggest_nearby_archives(mut error: Error) -> Error {
 
     let mut archives =
         Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| enclosing_wal_archive(path)));
-    archives.stable_sort();
+    archives.sort();
     archives.dedup();
     if archives.is_empty() {
         return error;

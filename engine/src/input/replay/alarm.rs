@@ -6,7 +6,6 @@ use prost::Message;
 
 use super::{Line, error::Error};
 use crate::{
-    base::collections::CollectTree,
     formats::pb::{
         etcdserverpb::{AlarmMember, AlarmType},
         requestpb::{AlarmAction, AlarmRequest},
@@ -51,8 +50,10 @@ impl Alarms {
 
     pub(super) fn new(line: Line, active: Vec<AlarmMember>) -> Self {
         let restrictions = Restrictions { no_space: false, corrupt: false, auth: true };
-        let active =
-            active.into_iter().map(|raised| (raised.alarm, raised.member_id)).collect_set();
+        let active = active
+            .into_iter()
+            .map(|raised| (raised.alarm, raised.member_id))
+            .collect::<BTreeSet<_>>();
         let mut alarms =
             Self { line, active, counts: BTreeMap::new(), restrictions, changed: false };
         for (alarm, _) in &alarms.active {
@@ -134,7 +135,7 @@ impl Alarms {
         let encode = |(alarm, member_id): &(i32, u64)| {
             AlarmMember { member_id: *member_id, alarm: *alarm }.encode_to_vec()
         };
-        self.changed.then(|| self.active.iter().map(encode).collect_set())
+        self.changed.then(|| self.active.iter().map(encode).collect::<BTreeSet<_>>())
     }
 }
 

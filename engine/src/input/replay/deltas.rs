@@ -16,7 +16,6 @@ use super::{
     kv::NewRecord,
 };
 use crate::{
-    base::collections::{CollectTree, StableSort},
     base::sha256::Digest,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{leasepb::Lease, mvccpb::KeyValue},
@@ -73,8 +72,11 @@ pub(crate) struct DeltaApplier<'a> {
 impl<'a> DeltaApplier<'a> {
     pub fn new(db: Db<'a>) -> Result<Self, Error> {
         let store = Store::new(db);
-        let leases =
-            small::leases(&store)?.records.into_iter().map(|lease| (lease.id, lease)).collect_map();
+        let leases = small::leases(&store)?
+            .records
+            .into_iter()
+            .map(|lease| (lease.id, lease))
+            .collect::<BTreeMap<_, _>>();
         let revision = KeySpace::open(&store)?.current_revision();
         Ok(Self { db, revision, written: Vec::new(), leases, key_leases: BTreeMap::new() })
     }
@@ -157,7 +159,7 @@ impl<'a> DeltaApplier<'a> {
             .iter()
             .map(|(id, lease)| (id.to_be_bytes().to_vec(), lease.encode_to_vec()))
             .collect();
-        leases.stable_sort();
+        leases.sort();
         let added = (leases.len() - old_count) as u64;
         let buckets = Vec::from_iter((added > 0).then_some((bucket::LEASE, leases)));
         Ok((

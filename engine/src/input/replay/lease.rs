@@ -7,7 +7,6 @@ use prost::Message;
 
 use super::{Refusal, error::Error};
 use crate::{
-    base::collections::CollectTree,
     formats::pb::{leasepb::Lease, requestpb::LeaseGrantRequest},
     keyspace::schema::{Store, small},
 };
@@ -36,7 +35,7 @@ impl Leases {
     pub fn load(store: &Store<'_>) -> Result<Self, Error> {
         let leases = super::error::require_intact(small::leases(store)?)?;
         let leases: BTreeMap<u64, Lease> =
-            leases.into_iter().map(|lease| (lease.id.cast_unsigned(), lease)).collect_map();
+            leases.into_iter().map(|lease| (lease.id.cast_unsigned(), lease)).collect();
         let checkpointed = leases.values().filter(|lease| lease.remaining_ttl != 0).count();
         Ok(Self { leases, checkpointed, changed: false })
     }

@@ -5,7 +5,6 @@
 
 use super::{Line, ReadSnapfile, boot::StartSnapshot, membership::proven};
 use crate::{
-    base::collections::StableSort,
     base::ids::MemberId,
     formats::wal::Log,
     keyspace::schema::{
@@ -27,7 +26,7 @@ impl DbMembers {
     pub fn read(store: &Store<'_>) -> Option<Self> {
         let (current, removed) = (members::members(store).ok()?, members::removed(store).ok()?);
         let (mut current, mut removed) = (current.records, removed.records);
-        current.stable_sort_by_key(|member| member.id);
+        current.sort_by_key(|member| member.id);
         removed.sort_unstable();
         Some(Self { current, removed })
     }

@@ -6,7 +6,6 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive, path::Path};
 
-use crate::base::collections::StableSort;
 use crate::{base::time::Time, input::archive::Stored};
 
 /// What a name such as `Incr-00000047-00000088-1795841060.gz` says.
@@ -108,9 +107,8 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
 
     for (timeline, mut timeline_files) in split_into_timelines(files).into_iter().enumerate() {
         // A full snapshot sorts after the deltas that it includes.
-        timeline_files.stable_sort_by_key(|file| {
-            (file.name.last_revision, file.name.is_full, file.name.created)
-        });
+        timeline_files
+            .sort_by_key(|file| (file.name.last_revision, file.name.is_full, file.name.created));
 
         // A revision was reached no later than the creation of any full snapshot that includes it.
         let mut chains_newest_first = Vec::new();
@@ -135,7 +133,7 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
         orphaned_deltas.extend(later_deltas.into_iter().rev());
     }
 
-    all_chains.stable_sort_by_key(|chain| *chain.revisions().end());
+    all_chains.sort_by_key(|chain| *chain.revisions().end());
     GroupedChainFiles { chains: all_chains, orphaned_deltas }
 }
 
@@ -148,7 +146,7 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
             Some(ChainFile { name: FullOrDeltaSnapshotName::parse(&stored.path)?, stored })
         })
         .collect();
-    oldest_first.stable_sort_by_key(|file| file.name);
+    oldest_first.sort_by_key(|file| file.name);
     let deltas =
         Vec::from_iter(oldest_first.iter().map(|file| file.name).filter(|name| !name.is_full));
 

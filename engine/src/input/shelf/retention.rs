@@ -10,7 +10,6 @@ use super::{
     GeneratedName,
     policy::{DATED_IN_FUTURE, Policy, calendar_period},
 };
-use crate::base::collections::StableSort;
 use crate::base::{ids::MemberId, time::Time};
 
 /// Runs that begin so close together may see their revisions in any order: members lag, and clocks
@@ -278,7 +277,7 @@ impl RetentionPlan {
                 drop_positions.push((before.position, after.position));
             }
         }
-        drop_positions.stable_sort_by_key(|positions| Reverse(*positions));
+        drop_positions.sort_by_key(|positions| Reverse(*positions));
         drop_positions.dedup();
 
         for &(before, after) in &drop_positions {
@@ -330,7 +329,7 @@ fn backups_in_same_period<'b>(
 fn redate_and_sort_by_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
     backups.retain(|listed| listed.backup.exemption_reason.is_none());
-    backups.stable_sort_by_key(|listed| listed.backup.stored_at);
+    backups.sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {
         backup.time_by_writer_clock = backup.time_by_writer_clock.min(backup.stored_at);

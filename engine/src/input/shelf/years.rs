@@ -12,7 +12,6 @@ use std::{
 use fastrand::Rng;
 
 use super::{Policy, RetentionCandidate, RetentionPlan};
-use crate::base::collections::StableSort;
 use crate::base::time::Time;
 
 const DAY: i64 = 86_400;
@@ -192,7 +191,7 @@ impl SimulatedDirectory {
     ) {
         self.ever_written.push(new_backup);
         self.retained.push(new_backup);
-        self.retained.stable_sort_by_key(|backup| {
+        self.retained.sort_by_key(|backup| {
             Reverse((backup.time_by_host_clock, backup.timeline_and_revision.revision))
         });
 

@@ -4,7 +4,6 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::{Outcome, stored::StoredState};
-use crate::base::collections::{CollectTree, set_of};
 use crate::formats::{
     pb::{entry::Decoded, raftpb::ConfChangeType},
     wal::{Kind, Log, LoggedEntry, Payload, Segment},
@@ -205,7 +204,7 @@ fn commit_indexes(log: &Log<'_>, segments: &[Segment<'_>]) -> BTreeSet<u64> {
         Ok(Payload::State(state)) => Some(state.commit()),
         _ => None,
     });
-    commits.collect_set()
+    commits.collect()
 }
 
 /// Whether the WAL itself shows that its member is the only voter. Such a member commits every
@@ -214,7 +213,7 @@ pub(crate) fn is_only_voter(log: &Log<'_>) -> bool {
     let snapshot = log.valid_snapshots().next_back();
     let start = snapshot.map_or(0, |snapshot| snapshot.index());
     let mut voters = match snapshot.and_then(|snapshot| snapshot.conf_state.as_ref()) {
-        Some(conf) => set_of(conf.voters.iter().copied()),
+        Some(conf) => BTreeSet::from_iter(conf.voters.iter().copied()),
         None if start == 0 => BTreeSet::new(),
         None => return false,
     };
@@ -234,5 +233,5 @@ pub(crate) fn is_only_voter(log: &Log<'_>) -> bool {
         }
     }
 
-    log.metadata.is_some_and(|own| voters == set_of([own.node_id()]))
+    log.metadata.is_some_and(|own| voters == BTreeSet::from_iter([own.node_id()]))
 }

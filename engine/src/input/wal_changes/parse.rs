@@ -2,10 +2,9 @@
 //!
 //! Field numbers are those of etcd's `raft_internal.proto` and `rpc.proto`, as in `formats::pb`.
 
+use std::collections::BTreeSet;
+
 use super::{Branch, WriteKind};
-use crate::base::collections::StableSort;
-#[cfg(feature = "search")]
-use crate::base::collections::set_of;
 use crate::formats::{
     pb::{
         etcdserverpb::AlarmType,
@@ -150,7 +149,7 @@ pub(crate) fn operations<'a>(entry: &EntryRef<'a>) -> Vec<Operation<'a>> {
 #[cfg(feature = "search")]
 pub(crate) fn named_keys<'a>(entry: &EntryRef<'a>) -> Vec<&'a [u8]> {
     let parsed = ParsedRequest::of(entry);
-    let written = set_of(parsed.operations.iter().map(|it| it.key));
+    let written = BTreeSet::from_iter(parsed.operations.iter().map(|it| it.key));
     let compared = parsed.comparisons.iter().map(|comparison| comparison.key);
     compared
         .chain(parsed.reads.iter().map(|read| read.key))
@@ -307,7 +306,7 @@ impl<'a> ParsedRequest<'a> {
                 }
             }
         }
-        self.comparisons.stable_sort_by_key(|comparison| comparison.txn);
+        self.comparisons.sort_by_key(|comparison| comparison.txn);
         Some(())
     }
 

@@ -1,13 +1,15 @@
 //! Lists the backups in a directory, or below a prefix of an object store.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 
 pub use super::catalog::Companion;
 use super::catalog::{Depth, Item, Role, Shelf};
 use crate::{
-    base::collections::{StableSort, set_of},
     base::finding::{Code, Severity},
     base::ids::ClusterId,
     base::os::SystemFault,
@@ -110,7 +112,8 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
     let Shelf { items, mut companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
-    let bundles = set_of(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
+    let bundles =
+        BTreeSet::from_iter(companions.extract_if(.., |it| it.is_paired).map(|it| it.path));
 
     let mut backups = Vec::new();
     for item in &items {
@@ -140,7 +143,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
         backups.push((Backup { verified: note.verified, ..backup }, file.modified));
     }
 
-    backups.stable_sort_by_key(|(backup, modified)| {
+    backups.sort_by_key(|(backup, modified)| {
         (backup.time, backup.revision.unwrap_or(i64::MAX), *modified)
     });
     Ok(Listed { backups: backups.into_iter().map(|(backup, _)| backup).collect(), companions })

@@ -10,7 +10,6 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    base::collections::{CollectTree, StableSort},
     base::staging::{final_name, is_abandoned},
     base::time::Time,
     error::Error,
@@ -55,7 +54,9 @@ pub(super) struct Listing(BTreeMap<PathBuf, Stored>);
 impl Listing {
     pub fn of(dir: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
         let files = unpacking.list_folder(dir, Listed::Files).map_err(archive_error_at(dir))?.files;
-        Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect_map()))
+        Ok(Self(
+            files.into_iter().map(|file| (file.path.clone(), file)).collect::<BTreeMap<_, _>>(),
+        ))
     }
 
     pub fn get(&self, path: &Path) -> Option<&Stored> {
@@ -87,7 +88,7 @@ impl Listing {
     pub fn falls(&self, new: GeneratedName) -> Vec<Fall> {
         let mut backups =
             Vec::from_iter(self.generated_names().filter(|(name, _)| name.cluster == new.cluster));
-        backups.stable_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
+        backups.sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
         let candidates = Vec::from_iter(backups.iter().map(|(name, file)| RetentionCandidate {
             time_by_writer_clock: name.time,
             taken_at: None,

@@ -9,7 +9,6 @@ use std::{
 
 use super::save::Saved;
 use crate::{
-    base::collections::StableSort,
     base::{progress::Progress, staging::Target, time::Time},
     error::{Cause, Error},
     jobs::writing::{OutputKind, file_target, write_small},
@@ -256,7 +255,7 @@ impl Labels {
     fn series(&self, name: &str) -> String {
         let mut labels =
             Vec::from_iter(self.0.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
-        labels.stable_sort();
+        labels.sort();
         if labels.is_empty() { name.to_owned() } else { format!("{name}{{{}}}", labels.join(",")) }
     }
 

@@ -19,7 +19,6 @@ use super::{
     verify,
 };
 use crate::{
-    base::collections::StableSort,
     base::finding::Code,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
@@ -148,7 +147,7 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     let listing = Listing::of(dir, &reading.unpacking)?;
     let undecided = items.iter().map(|item| PendingBackup::new(item, options, progress));
     let mut backups: Vec<PendingBackup<'_>> = undecided.collect::<Result<_, _>>()?;
-    backups.stable_sort_by_key(|pending| {
+    backups.sort_by_key(|pending| {
         (pending.backup.time, pending.backup.revision, pending.item.file.modified)
     });
 
@@ -281,7 +280,7 @@ pub fn prune_beside(
 
     // Times are compared in whole seconds, because a name has no fraction of a second.
     backups.iter_mut().for_each(|pending| pending.backup.time = pending.backup.time.whole());
-    backups.stable_sort_by_key(|pending| {
+    backups.sort_by_key(|pending| {
         (pending.backup.time, pending.backup.revision, pending.backup.path.clone())
     });
     let (group, others): (Vec<_>, Vec<_>) = backups

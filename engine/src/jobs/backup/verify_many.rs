@@ -23,7 +23,6 @@ use super::{
     verify::{self, Verified},
 };
 use crate::{
-    base::collections::set_of,
     base::finding::{self, Code, Finding, Place},
     base::progress::Progress,
     base::staging::Target,
@@ -212,7 +211,7 @@ impl<'s> StateFile<'s> {
     fn save(self) -> Result<(), Error> {
         let Self { target, mut checkpoints, input_paths, unpacking } = self;
 
-        let input_paths = set_of(input_paths);
+        let input_paths = BTreeSet::from_iter(input_paths);
         let is_deleted = |path: &Path| matches!(unpacking.file_metadata(path), Ok(None));
         checkpoints.forget(|path| !input_paths.contains(path) && is_deleted(path));
 

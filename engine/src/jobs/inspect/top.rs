@@ -8,7 +8,6 @@ use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
 pub use self::disk_usage::{DiskUsage, OtherFile};
 use crate::{
-    base::collections::StableSort,
     base::progress::Progress,
     error::Error,
     formats::bolt::{
@@ -315,9 +314,7 @@ impl Top {
     /// `bytes`, `pages` and the disk usage.
     fn of(usage: &stats::Usage<'_>, limit: usize) -> Self {
         let mut prefixes = usage.prefixes.clone();
-        prefixes.stable_sort_by_key(|prefix_use| {
-            (Reverse(prefix_use.tally.bytes()), prefix_use.prefix)
-        });
+        prefixes.sort_by_key(|prefix_use| (Reverse(prefix_use.tally.bytes()), prefix_use.prefix));
         let rest = prefixes.split_off(limit.min(prefixes.len()));
         let mut others = Tally::default();
         rest.iter().for_each(|prefix_use| others.add(&prefix_use.tally));

@@ -23,7 +23,6 @@ use super::{
     kube_store::{Store, ask_past_store},
 };
 use crate::{
-    base::collections::CollectTree,
     base::{finding::Severity, progress::Progress, time::Time},
     error::Error,
     input::{
@@ -467,7 +466,7 @@ impl EventSubject<'_> {
             annotations: annotations
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)))
-                .collect_map(),
+                .collect::<BTreeMap<_, _>>(),
         }
     }
 }

@@ -11,7 +11,6 @@ use super::{
     kube_writers::AUTHOR_FIELDS,
 };
 use crate::{
-    base::collections::StableSort,
     base::parallel,
     base::progress::Progress,
     error::Error,
@@ -201,7 +200,7 @@ fn runs<'a>(
             _ => runs.push((resource, position..position + 1)),
         }
     }
-    runs.stable_sort_by_key(|(resource, run)| (*resource, run.start));
+    runs.sort_by_key(|(resource, run)| (*resource, run.start));
     runs
 }
 

@@ -1,6 +1,10 @@
 //! Computes how much space Kubernetes resources, namespaces and objects use.
 
-use std::{cmp::Reverse, collections::BTreeMap, path::Path};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use serde::Serialize;
 
@@ -12,7 +16,6 @@ use super::{
     kube_writers::{counter, writer},
 };
 use crate::{
-    base::collections::{CollectTree, StableSort},
     base::progress::Progress,
     error::Error,
     input::clock::Clock,
@@ -192,8 +195,10 @@ pub fn top(
             add_prefixes(usage, &mut prefixes);
             let keys = usage.prefixes.iter().map(|group| [group.prefix, b"name"].concat());
             let found = keys.filter_map(|key| Some(prefixes.find(&key)?.0.to_owned()));
-            let (read_prefixes, others): (Vec<_>, Vec<_>) =
-                found.collect_set().into_iter().partition(|prefix| prefixes.reads(prefix));
+            let (read_prefixes, others): (Vec<_>, Vec<_>) = found
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .partition(|prefix| prefixes.reads(prefix));
             if read_prefixes.is_empty() {
                 let others: Vec<_> = others.iter().map(String::as_str).collect();
                 return Err(no_objects_error(options.objects.prefix.as_deref(), &others).at(path));
@@ -255,7 +260,7 @@ fn busiest_writers(
             let ((resource, group), _) = resources.into_iter().max_by_key(|(_, writes)| *writes)?;
             Some(Writer { manager, resource: with_group(resource, group), ..sums })
         }));
-    writers.stable_sort_by_key(|client| Reverse(client.writes));
+    writers.sort_by_key(|client| Reverse(client.writes));
     writers.truncate(options.limit);
     Ok(writers)
 }
@@ -370,7 +375,7 @@ impl UsageSummarizer<'_, '_> {
 /// Returns the entries with the most bytes, and the sum of all others.
 fn largest(entries: BTreeMap<String, Tally>, limit: usize) -> (Vec<(String, Sums)>, Others) {
     let mut entries: Vec<(String, Tally)> = entries.into_iter().collect();
-    entries.stable_sort_by_key(|(_, tally)| Reverse(tally.bytes()));
+    entries.sort_by_key(|(_, tally)| Reverse(tally.bytes()));
     let rest = entries.split_off(limit.min(entries.len()));
     let mut sum = Tally::default();
     rest.iter().for_each(|(_, tally)| sum.add(tally));

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{json, past::last_requested_index};
 use crate::{
-    base::{collections::StableSort as _, progress::Progress},
+    base::progress::Progress,
     error::Error,
     formats::wal::LogEnd,
     input::clock::Bounds,
@@ -62,7 +62,7 @@ impl HistoryCoverage {
         let is_empty_range = |range: &mut CoveredRange<i64>| range.first > range.last;
         coverage.revisions.take_if(is_empty_range);
         coverage.gaps.retain(HistoryGap::may_have_changes);
-        coverage.gaps.stable_sort_by_key(|gap| gap.first_entry);
+        coverage.gaps.sort_by_key(|gap| gap.first_entry);
         Ok(Some(coverage))
     }
 

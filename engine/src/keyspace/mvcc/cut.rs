@@ -15,7 +15,6 @@ use super::{
     index::{ConfirmedIndex, RecordRef},
 };
 use crate::{
-    base::collections::{CollectTree, StableSort},
     base::progress::Progress,
     formats::{bolt::Item, pb::mvccpb::KeyValue},
     keyspace::schema::{Revision, Store, small},
@@ -272,8 +271,11 @@ impl<'a> Cut<'a> {
         store: &Store<'a>,
         index: &KeyIndex<'a>,
     ) -> Result<(), Error> {
-        self.leases =
-            small::leases(store)?.records.iter().map(|lease| (lease.id, (0, 0))).collect_map();
+        self.leases = small::leases(store)?
+            .records
+            .iter()
+            .map(|lease| (lease.id, (0, 0)))
+            .collect::<BTreeMap<_, _>>();
         let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
         let mut kept = vec![false; self.keys.keep.len()];
         // The record that a bump leaves behind has no key.
@@ -306,7 +308,7 @@ impl<'a> Cut<'a> {
             }
         })?;
 
-        summary.orphans.stable_sort();
+        summary.orphans.sort();
         summary.idle_prefixes = self.keys.unmatched(&seen);
         let barren = self.keys.keep.iter().zip(kept).filter(|(_, kept)| !kept);
         summary.barren_prefixes = barren.map(|(prefix, _)| prefix.clone()).collect();

@@ -8,7 +8,6 @@ use std::{fs::File, io, ops::Range, sync::OnceLock};
 
 use super::layout::{ADDED_OFFSET, Layout, Slot};
 use crate::{
-    base::collections::StableSort,
     base::large_file::{CACHED_WRITE_BYTES, write_cached},
     base::os,
     base::source::begin_writeback,
@@ -37,7 +36,7 @@ impl<'f> LeafPageFiller<'f> {
         let slot = |index: &u32| &layout.slots[*index as usize];
         let count = u32::try_from(layout.slots.len()).ok()?;
         let mut order = Vec::from_iter(0..count);
-        order.stable_sort_by_key(|index| slot(index).from);
+        order.sort_by_key(|index| slot(index).from);
         if !order.is_sorted_by(|previous, next| slot(previous).end() <= slot(next).from) {
             return None;
         }

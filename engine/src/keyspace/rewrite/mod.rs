@@ -25,7 +25,6 @@ pub(crate) use self::{
 };
 use self::{follow::Follower, layout::Placer};
 use crate::{
-    base::collections::CollectTree,
     base::large_file::{Bulk, ReadBack, Route},
     base::os,
     base::progress::{Interrupted, Progress},
@@ -332,7 +331,7 @@ impl<'a> Rewrite<'a> {
     /// The names of all buckets in the new database, in order.
     fn bucket_names(&self) -> Result<Vec<Cow<'a, [u8]>>, Error> {
         let mut names: BTreeMap<Cow<'a, [u8]>, ()> =
-            self.replaced.keys().map(|name| (Cow::Owned(name.clone()), ())).collect_map();
+            self.replaced.keys().map(|name| (Cow::Owned(name.clone()), ())).collect();
         for item in self.db.root().items() {
             let item = item?;
             if !item.is_bucket() {

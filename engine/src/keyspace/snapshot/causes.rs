@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    base::collections::CollectTree,
     base::finding::{Code, Finding, Place, Severity},
     keyspace::schema::bucket,
 };
@@ -55,7 +54,7 @@ pub(super) fn link_history(findings: &mut [Finding], lease_damage: Option<&Place
     let missing: BTreeMap<Place, Place> = missing
         .filter(|finding| matches!(finding.place, Place::Revision { .. }))
         .map(|gap| (gap.place.clone(), gap.follows.clone().unwrap_or_else(|| gap.place.clone())))
-        .collect_map();
+        .collect();
 
     for finding in findings {
         match finding.code {

@@ -9,7 +9,6 @@ use super::{
     trailer::{self, Image, TRAILER, Trailer},
 };
 use crate::{
-    base::collections::CollectTree,
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::page_cache::{Others, Passes, Sequential},
@@ -395,7 +394,7 @@ fn check_small_buckets(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc
     );
 
     let role_names: BTreeSet<&[u8]> =
-        roles.records.iter().map(|role| role.name.as_slice()).collect_set();
+        roles.records.iter().map(|role| role.name.as_slice()).collect();
     for user in &users.records {
         for role in user
             .roles
@@ -549,8 +548,8 @@ fn check_membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::E
                 .into_iter()
                 .flatten()
                 .copied()
-                .collect_set();
-        let db_ids: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect_set();
+                .collect();
+        let db_ids: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect();
         if raft_ids != db_ids {
             let message = format!(
                 "the db lists members {}, but its conf state lists {}; this is normal after a restore",

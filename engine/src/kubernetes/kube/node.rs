@@ -8,7 +8,6 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde_json::{Map, Number, Value};
 
 use super::types::Name;
-use crate::base::collections::{CollectTree, StableSort};
 
 /// A value that JSON can represent.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,12 +55,12 @@ impl<'a> Fields<'a> {
     /// have no [`Name`].
     pub(super) fn into_node(mut self) -> Node<'a> {
         if self.unknown.is_empty() {
-            self.known.stable_sort_by_key(|(name, _)| name.order);
+            self.known.sort_by_key(|(name, _)| name.order);
             return Node::Struct(self.known);
         }
         let known = self.known.into_iter().map(|(name, value)| (name.text.into(), value));
         let unknown = self.unknown.into_iter().map(|(name, value)| (name.into(), value.into()));
-        Node::Map(known.chain(unknown).collect_map())
+        Node::Map(known.chain(unknown).collect::<BTreeMap<_, _>>())
     }
 }
 
@@ -132,7 +131,7 @@ impl From<Value> for Node<'_> {
             Value::Array(items) => Self::List(items.into_iter().map(Self::from).collect()),
             Value::Object(fields) => {
                 let fields = fields.into_iter().map(|(name, value)| (name.into(), value.into()));
-                Self::Map(fields.collect_map())
+                Self::Map(fields.collect::<BTreeMap<_, _>>())
             }
         }
     }

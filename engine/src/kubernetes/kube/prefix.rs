@@ -10,7 +10,6 @@ use super::{
     key::{is_built_in, plural},
     openshift,
 };
-use crate::base::collections::CollectTree;
 
 /// Maximum number of path segments between a prefix and the name of an object, such as group,
 /// resource and namespace.
@@ -33,10 +32,7 @@ impl Prefixes {
         let rooted = given.filter(|prefix| !prefix.is_empty() && !prefix.starts_with('/'));
         let forms =
             given.map(str::to_owned).into_iter().chain(rooted.map(|prefix| format!("/{prefix}")));
-        Self {
-            known: forms.map(|prefix| (prefix, true)).collect_map(),
-            is_chosen: chosen.is_some(),
-        }
+        Self { known: forms.map(|prefix| (prefix, true)).collect(), is_chosen: chosen.is_some() }
     }
 
     /// Adds a prefix.

@@ -14,7 +14,6 @@ use super::{
     special,
     types::{Count, Empty, Field, Kind, Message, Name, Types},
 };
-use crate::base::collections::map_of;
 use crate::formats::protobuf::{self, Reader, Stored};
 
 /// Maximum number of values in an object. JSON always shows some fields, even for an element of two
@@ -295,7 +294,7 @@ impl<'t> Decoder<'t> {
                 match existing {
                     Some(Node::Map(entries)) if entries.contains_key(&key) => return Ok(false),
                     Some(Node::Map(entries)) => drop(entries.insert(key, value)),
-                    _ => into.push(name, Node::Map(map_of([(key, value)]))),
+                    _ => into.push(name, Node::Map(BTreeMap::from_iter([(key, value)]))),
                 }
                 Ok(true)
             }

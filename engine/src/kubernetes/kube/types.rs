@@ -6,8 +6,6 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use crate::base::collections::StableSort;
-
 const TYPES_TXT: &str = include_str!("types.txt");
 
 /// The number of fields that [`Message::find`] tries in order before it uses a binary search.
@@ -223,7 +221,7 @@ impl Types {
             self.message(older).fields.iter().filter(is_missing).map(as_optional).collect();
         if let Some(message) = self.messages.get_mut(newer) {
             message.fields.extend(added);
-            message.fields.stable_sort_by_key(|field| field.number);
+            message.fields.sort_by_key(|field| field.number);
         }
     }
 }

@@ -9,7 +9,6 @@ use super::{
     versions,
 };
 use crate::{
-    base::collections::CollectTree,
     base::finding::{Code, Finding, Place},
     base::ids::MemberId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
@@ -30,8 +29,11 @@ pub(super) fn check_cluster_records(
     }
     check_alarms(store, diagnosis)?;
 
-    let db_members =
-        members::members(store)?.records.into_iter().map(|member| member.id).collect_set();
+    let db_members = members::members(store)?
+        .records
+        .into_iter()
+        .map(|member| member.id)
+        .collect::<BTreeSet<_>>();
     let removed_members = members::removed(store)?.records;
     check_local_member(opened, &removed_members, diagnosis);
     check_members_against_raft(opened, &db_members, diagnosis);
@@ -136,9 +138,9 @@ fn raft_members_after_replay(opened: &Opened, replay: &Report) -> BTreeSet<Membe
     let has_uncommitted_member_change =
         uncommitted_changes.iter().any(|change| matches!(change.what, NotableKind::Membership));
     if has_uncommitted_member_change && let Some(members) = members_from_wal(opened) {
-        return members.iter().map(|member| member.id).collect_set();
+        return members.iter().map(|member| member.id).collect::<BTreeSet<_>>();
     }
 
     let conf_state = replay.applied_conf();
-    conf_state.voters.iter().chain(&conf_state.learners).map(|id| MemberId(*id)).collect_set()
+    conf_state.voters.iter().chain(&conf_state.learners).map(|id| MemberId(*id)).collect()
 }

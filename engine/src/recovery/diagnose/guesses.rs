@@ -6,8 +6,6 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use crate::base::collections::set_of;
-
 /// Maximum number of guesses before a difference that are changed one by one.
 const MAX_SUSPECTS: usize = 16;
 
@@ -150,17 +148,17 @@ impl RequestOutcomeSearch {
 /// attributed to the wrong request.
 fn index_sets_to_flip(suspects: &[u64]) -> Vec<BTreeSet<u64>> {
     let consecutive_suspects =
-        |first: usize, last: usize| set_of(suspects[first..=last].iter().copied());
+        |first: usize, last: usize| BTreeSet::from_iter(suspects[first..=last].iter().copied());
 
     let mut likeliest_first = Vec::new();
     for (position, &index) in suspects.iter().enumerate() {
         likeliest_first.push(consecutive_suspects(0, position));
-        likeliest_first.push(set_of([index]));
+        likeliest_first.push(BTreeSet::from_iter([index]));
     }
 
     for (last, &older_index) in suspects.iter().enumerate() {
         for (first, &newer_index) in suspects[..last].iter().enumerate() {
-            let swapped_pair = set_of([newer_index, older_index]);
+            let swapped_pair = BTreeSet::from_iter([newer_index, older_index]);
             likeliest_first.push(consecutive_suspects(first, last));
             likeliest_first.push(swapped_pair);
         }

@@ -9,7 +9,6 @@ use prost::Message as _;
 
 use super::paired::{Paired, pair_sorted};
 use crate::{
-    base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::StableHasher,
     base::progress::Progress,
@@ -126,7 +125,7 @@ pub(super) fn compare_bucket_with_replay(
         records
             .iter()
             .map(|(key, value)| (key.as_slice(), replicated_part(bucket_name, value)))
-            .collect_map()
+            .collect::<BTreeMap<_, _>>()
     });
     let after_replay = changed.as_ref().unwrap_or(&before_replay);
 
@@ -136,7 +135,8 @@ pub(super) fn compare_bucket_with_replay(
         (Some(_), Some(_)) if is_lease_bucket => false,
         (stored_value, replayed_value) => stored_value != replayed_value,
     };
-    let differing_keys = set_of(stored.keys().chain(after_replay.keys()).copied().filter(differs));
+    let differing_keys =
+        BTreeSet::from_iter(stored.keys().chain(after_replay.keys()).copied().filter(differs));
 
     let differences = differing_keys.into_iter().map(|key| RecordDifference {
         printable_key: format_key(bucket_name, key),

@@ -14,7 +14,6 @@ use super::{
     slot::{FIRST_WRITE_REVISION, HistoryItem, history_of_txn},
 };
 use crate::{
-    base::collections::StableSort,
     formats::pb::{
         requestpb::{InternalRaftRequest, KeyWrite},
         wire::{EntryRef, KeyValueRef},
@@ -122,7 +121,7 @@ pub(super) fn infer_wal_revisions<'w, 'a>(
 
     let mut inferred_in_other_parts = Vec::new();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
-    most_matches_first.stable_sort_by_key(|part| Reverse(part.puts_found_in_db.len()));
+    most_matches_first.sort_by_key(|part| Reverse(part.puts_found_in_db.len()));
     for part in most_matches_first {
         part.infer_revisions(db_commit_positions, &inferred_in_other_parts);
         let first_and_last =
@@ -338,7 +337,7 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
                 None => sequences.insert(0, vec![after_put]),
             }
 
-            sequences.stable_sort_by_key(|sequence| Reverse(sequence.len()));
+            sequences.sort_by_key(|sequence| Reverse(sequence.len()));
             sequences.truncate(MAX_COMPETING_SEQUENCES);
         }
 

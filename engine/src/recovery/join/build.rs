@@ -11,7 +11,6 @@ use super::{
     tables::NonKeyBucketGroup,
 };
 use crate::{
-    base::collections::map_of,
     base::{limits::Limits, progress::Progress, source::Source},
     forensics::salvage::SalvagedContents,
     formats::bolt::{
@@ -86,7 +85,7 @@ fn first_page_after_leaves(db: &SalvagedContents<'_>, leaves: &[PageId]) -> u64 
 
 /// Returns all buckets of `plan`, with an empty bucket `key` and with its compact revisions.
 fn buckets_without_key_records(plan: &DbRebuildPlan<'_>) -> BTreeMap<Vec<u8>, Records> {
-    let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
+    let mut buckets = BTreeMap::from_iter([(bucket::KEY.into(), Records::new())]);
     buckets.extend(plan.non_key_buckets.iter().flat_map(|group| group.buckets.clone()));
 
     let finished_compaction = plan.records.compact_revision;

@@ -1,13 +1,12 @@
 //! What an entry can have written, in a key space that is only partly known.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     partial_keys::PartialKeySpace,
     slot::{HistoryItem, ItemContent, UnverifiedReason},
 };
 use crate::{
-    base::collections::set_of,
     formats::pb::{
         kvpb::{Compare, PutRequest},
         requestpb::{InternalRaftRequest, KeyWrite},
@@ -299,7 +298,7 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
             .iter()
             .filter(|&(key, write)| *write == WriteKind::Put && range.contains(key))
             .map(|(key, _)| *key);
-        let keys_in_range = set_of(stored_keys.chain(keys_put_by_request));
+        let keys_in_range = BTreeSet::from_iter(stored_keys.chain(keys_put_by_request));
         for key in keys_in_range {
             self.delete_key(key);
         }

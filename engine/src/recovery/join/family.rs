@@ -10,7 +10,6 @@ use super::{
     copy::{FileChecksum, ReadableCopy},
     relation::{ComparableCopy, CopyRelation},
 };
-use crate::base::collections::StableSort;
 
 /// Some copies of a family, by their positions in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,9 +114,8 @@ impl<'a> SameHistoryCopies<'a> {
         for (position, copy) in copies.iter().enumerate() {
             newest_first.push(ComparableCopy::new(position, copy));
         }
-        newest_first.stable_sort_by_key(|input| {
-            (Reverse(input.copy.last_raft_index()), input.copy.files.path)
-        });
+        newest_first
+            .sort_by_key(|input| (Reverse(input.copy.last_raft_index()), input.copy.files.path));
 
         let mut families = Vec::new();
         let mut grouped_positions = BTreeSet::new();
@@ -218,7 +216,7 @@ impl<'a> SameHistoryCopies<'a> {
 /// Puts the best base copy first. The file that is compacted furthest and has the most leaves needs
 /// the fewest new pages.
 fn sort_best_base_first(copies: &mut [RelatedCopy<'_>]) {
-    copies.stable_sort_by_key(|related| {
+    copies.sort_by_key(|related| {
         let finished_compaction =
             related.copy.unfreed_commits().map(|commit| commit.compaction.finished_revision).max();
         let reusable_leaf_count = related.copy.db.newest_tree_leaves.len();

@@ -10,7 +10,6 @@ use super::{
     report::JoinReport,
 };
 use crate::{
-    base::collections::StableSort,
     base::finding::Purpose,
     base::{limits::Limits, progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
@@ -49,7 +48,7 @@ impl<'a> SameHistoryCopies<'a> {
 
         // An earlier start can avoid unverified records, because the replay creates them anew.
         let mut fallback_plans = merged.complete_plans();
-        fallback_plans.stable_sort_by_key(|plan| {
+        fallback_plans.sort_by_key(|plan| {
             Reverse((plan.last_index, plan.yields_verified_state(), plan.records.has_full_history))
         });
         for plan in fallback_plans {

@@ -1,6 +1,6 @@
 //! Decides where the joined records end and the replay of the joined WAL begins.
 
-use std::{cmp::Reverse, ops::RangeInclusive};
+use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive};
 
 use super::{
     anchors::{RevisionAtIndex, infer_wal_revisions},
@@ -14,7 +14,6 @@ use super::{
     tables::{BboltCommits, EMPTY_STORE_INDEX, MergedBucketCopies, NonKeyBucketGroup},
 };
 use crate::{
-    base::collections::{StableSort, set_of},
     base::progress::{Interrupted, Progress},
     forensics::salvage::SalvagedCommit,
     formats::pb::{requestpb::AlarmAction, wire::EntryRef},
@@ -254,7 +253,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
                 ranges.push(ReplayRange { last_index, start });
             }
         }
-        ranges.stable_sort_by_key(|range| Reverse((range.last_index, range.start)));
+        ranges.sort_by_key(|range| Reverse((range.last_index, range.start)));
 
         let mut plans = Vec::new();
         for (rank, range) in ranges.into_iter().enumerate() {
@@ -289,8 +288,9 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         let stored_leases = leases.buckets.get(bucket::LEASE.as_bytes());
 
         let later_entries = self.wal.entries_between(leases.applied_index, position.index).iter();
-        let granted_later =
-            set_of(later_entries.filter_map(|entry| Some(entry.request()?.lease_grant?.id)));
+        let granted_later = BTreeSet::from_iter(
+            later_entries.filter_map(|entry| Some(entry.request()?.lease_grant?.id)),
+        );
 
         let is_lease_revoked = |id: i64| {
             are_leases_known

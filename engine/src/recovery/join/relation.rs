@@ -5,7 +5,6 @@ use super::{
     requests::always_creates_revision,
 };
 use crate::{
-    base::collections::StableSort,
     base::ids::MemberId,
     forensics::salvage::{SalvagedCommit, SalvagedRecord, SectorDamageSign},
     formats::pb::wire::KeyValueRef,
@@ -31,7 +30,7 @@ impl<'a> ComparableCopy<'a> {
         let mut intact_records = Vec::from_iter(
             copy.db.records.iter().filter(|record| record.damage_sign == SectorDamageSign::None),
         );
-        intact_records.stable_sort_by_key(|record| record.revision());
+        intact_records.sort_by_key(|record| record.revision());
         intact_records.dedup_by_key(|record| record.revision());
         Self { position, copy, intact_records }
     }

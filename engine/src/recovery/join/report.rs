@@ -13,7 +13,6 @@ use super::{
     slot::UnverifiedReason,
 };
 use crate::{
-    base::collections::set_of,
     base::finding::{Code, Finding, Place, comma_list_up_to, counted, join_first_of_total},
     input::member::Proof,
     keyspace::mvcc::KeyName,
@@ -74,7 +73,7 @@ impl JoinReport {
         for (reason, keys) in &plan.records.unverified_keys_by_reason {
             report.report_unverified_keys(*reason, keys);
         }
-        let keys = set_of(plan.records.unverified_keys_by_reason.values().flatten());
+        let keys = BTreeSet::from_iter(plan.records.unverified_keys_by_reason.values().flatten());
         report.unverified_keys = keys.into_iter().map(|key| KeyName::from(*key)).collect();
         report
     }

@@ -1,7 +1,10 @@
 //! Chooses the copies of the buckets other than `key`. Each group of them can come from another
 //! raft index.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use prost::Message as _;
 
@@ -11,7 +14,6 @@ use super::{
     relation::count_differing_bytes,
 };
 use crate::{
-    base::collections::{StableSort, set_of},
     forensics::salvage::{SalvagedBucket, SalvagedCommit},
     formats::pb::{authpb::User, entry::Decoded, leasepb::Lease},
     keyspace::rewrite::Records,
@@ -128,7 +130,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
         max_index: u64,
         wal: &JoinedWal<'_>,
     ) -> MergedBucketCopies {
-        let indexes = set_of(self.up_to_index(max_index).map(|commit| commit.index));
+        let indexes = BTreeSet::from_iter(self.up_to_index(max_index).map(|commit| commit.index));
         let newest_index = indexes.last().copied().unwrap_or_default();
         let can_catch_up_from = |index| wal.last_index_reachable_from(index) >= newest_index;
 
@@ -237,7 +239,7 @@ impl MergedBucketCopies {
     ) -> Option<Records> {
         let votes = |version: &BucketVersion<'_>| inputs.count_distinct_members(version.found_in);
         versions.retain(|version| !inputs.is_single_corrupt_file(version.found_in));
-        versions.stable_sort_by_key(|version| Reverse(votes(version)));
+        versions.sort_by_key(|version| Reverse(votes(version)));
         let (winner, losers) = versions.split_first()?;
 
         // Releases store members differently, and a new cluster gets its own.

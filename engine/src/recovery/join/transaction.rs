@@ -1,5 +1,7 @@
 //! Reconciles the effect of a WAL entry with the records that the dbs have of one transaction.
 
+use std::collections::BTreeMap;
+
 use super::{
     effects::{PredictedRecord, RequestEffect},
     family::CopySet,
@@ -10,7 +12,6 @@ use super::{
     },
 };
 use crate::{
-    base::collections::map_of,
     formats::pb::{requestpb::InternalRaftRequest, wire::KeyValueRef},
     input::replay::matching::writes::can_have_written,
 };
@@ -64,8 +65,9 @@ impl<'a> TxnReconciler<'_, 'a> {
         let txn_items = history_of_txn(self.db_history, self.revision);
         let gap_in_txn = self.worst_gap(txn_items);
         let are_sub_revisions_known = effect.are_sub_revisions_known();
-        let mut unmatched_db_records =
-            map_of(txn_items.iter().filter_map(|item| Some((item.key_value()?.key, item))));
+        let mut unmatched_db_records = BTreeMap::from_iter(
+            txn_items.iter().filter_map(|item| Some((item.key_value()?.key, item))),
+        );
         let mut unused_sub_revisions = txn_items.last().map_or(0, |last| last.revision.sub + 1)..;
 
         let mut records = Vec::new();

@@ -18,7 +18,7 @@ use super::{
     wal_match::WalMatch,
 };
 use crate::{
-    base::{collections::CollectTree, time::Time},
+    base::time::Time,
     input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
     recovery::input_index::PerInput,
 };
@@ -366,7 +366,7 @@ impl DbAndWal<'_> {
             time,
             revision: Some(revision),
             index,
-            members: wal.owner.into_iter().collect_set(),
+            members: wal.owner.into_iter().collect(),
             ..BackupFacts::default()
         })
     }

@@ -16,7 +16,7 @@ use super::{
     requests::MAX_PLAUSIBLE_REVISION,
 };
 use crate::{
-    base::{collections::StableSort, progress::Progress, source::Source},
+    base::{progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
     input::{
         datadir::is_empty_dir,
@@ -350,7 +350,7 @@ fn check_intact_dbs(
 ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
     let mut intact_dbs =
         Vec::from_iter(evidence.inputs.iter().filter_map(DbAndWal::with_intact_db));
-    intact_dbs.stable_sort_by_key(|InputWithDb { input, db }| {
+    intact_dbs.sort_by_key(|InputWithDb { input, db }| {
         let base_first = input.input_index != recovered.base_input;
         let newest_first = Reverse((db.revision, db.applied_index));
         (base_first, newest_first, &input.path)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::leases_and_auth::{LeasesAndAuth, RecordId};
 use crate::{
-    base::{collections::CollectTree, ids::MemberId, progress::Progress},
+    base::{ids::MemberId, progress::Progress},
     formats::{
         bolt::{self, Bucket, Db, Item},
         pb::wire::KeyValueRef,
@@ -86,9 +86,9 @@ impl<'a> IntactDb<'a> {
             applied_index: meta.consistent_index.unwrap_or_default(),
             term: meta.term,
             leases_and_auth: LeasesAndAuth::read(&store)?,
-            voters: voters.map(|member| member.id).collect_set(),
-            members: member_records.iter().map(|member| member.id).collect_set(),
-            removed_members: members::removed(&store)?.records.into_iter().collect_set(),
+            voters: voters.map(|member| member.id).collect(),
+            members: member_records.iter().map(|member| member.id).collect(),
+            removed_members: members::removed(&store)?.records.into_iter().collect(),
             // With authentication or an alarm, etcd may have refused a write although it is in the
             // WAL.
             has_auth_or_alarm: auth::enabled(&store)? || !small::alarms(&store)?.records.is_empty(),

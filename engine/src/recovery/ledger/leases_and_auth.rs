@@ -8,7 +8,6 @@ use prost::Message as _;
 
 use super::{line::MAX_LISTED, requests::may_write_keys};
 use crate::{
-    base::collections::CollectTree,
     formats::{
         bolt::{self, Bucket},
         pb::{
@@ -260,7 +259,7 @@ impl LeasesAndAuth {
         };
 
         let all_record_ids = self.records.keys().chain(other.records.keys());
-        all_record_ids.filter(differs).cloned().collect_set()
+        all_record_ids.filter(differs).cloned().collect()
     }
 
     /// Whether the leases, users and roles of this db can be an earlier state of the `later` ones.

@@ -1,6 +1,9 @@
 //! Reads the db and the WAL of an input, so that each can be checked on its own.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::{
     folder::UnchosenBackupFile,
@@ -8,7 +11,7 @@ use super::{
     log_entries::WalEntries,
 };
 use crate::{
-    base::{collections::CollectTree, ids::MemberId},
+    base::ids::MemberId,
     formats::{bolt, wal::Log},
     input::member::{self, ArchivedWal, Base, DbState, Opened},
     keyspace::mvcc,
@@ -177,7 +180,7 @@ impl<'a> DbAndWal<'a> {
             snapshot.content.as_ref().ok()?.metadata.as_ref()?.conf_state.as_ref()
         });
         if let Some(conf_state) = conf_state {
-            wal.voters = conf_state.voters.iter().copied().map(MemberId).collect_set();
+            wal.voters = conf_state.voters.iter().copied().map(MemberId).collect::<BTreeSet<_>>();
         }
         let snapshots_beyond_wal_end =
             raft_snapshots.iter().filter(|snapshot| snapshot.covers_entries_lost_from(raw_wal));

@@ -16,11 +16,7 @@ use super::{
     wal_match::{WalMatch, match_wal_with_db},
 };
 use crate::{
-    base::{
-        collections::{StableSort, set_of},
-        ids::MemberId,
-        progress::Progress,
-    },
+    base::{ids::MemberId, progress::Progress},
     formats::pb::{
         requestpb::KeyWrite,
         wire::{EntryRef, KeyValueRef},
@@ -193,7 +189,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         let mut contiguous_slices = Vec::from_iter(
             self.recovered_log_slices().flat_map(|slice| slice.chunk_by(are_consecutive)),
         );
-        contiguous_slices.stable_sort_by_key(|slice| slice.first().map(|entry| entry.index));
+        contiguous_slices.sort_by_key(|slice| slice.first().map(|entry| entry.index));
 
         let mut entries: Vec<EntryRef<'a>> = Vec::new();
         for slice in contiguous_slices {
@@ -265,7 +261,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     fn count_complete_voter_wals(&self) -> usize {
         let wals = self.copies_of_recovered_log().map(|copy| copy.wal);
         let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_known_index));
-        let owners = set_of(complete_wals.filter_map(|wal| wal.owner));
+        let owners = BTreeSet::from_iter(complete_wals.filter_map(|wal| wal.owner));
         owners.intersection(&self.recovered_db.voters).count()
     }
 

@@ -16,7 +16,7 @@ use super::{
     requests::{NO_LEASE, changes_alarm, deletes_key},
 };
 use crate::{
-    base::{collections::CollectTree, crc32c::crc32c, progress::Progress},
+    base::{crc32c::crc32c, progress::Progress},
     formats::pb::{
         kvpb::{
             Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, TargetUnion,
@@ -418,7 +418,7 @@ impl SimulatedKeys<'_, '_> {
             .iter()
             .filter(|(_, live_key)| live_key.is_some())
             .map(|(key, _)| key.clone());
-        Ok(unchanged_keys.map(<[u8]>::to_vec).chain(put_keys).collect_set())
+        Ok(unchanged_keys.map(<[u8]>::to_vec).chain(put_keys).collect::<BTreeSet<_>>())
     }
 }
 

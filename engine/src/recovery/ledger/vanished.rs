@@ -11,7 +11,7 @@ use super::{
     requests::{NO_LEASE, deletes_key},
 };
 use crate::{
-    base::{collections::CollectTree, progress::Progress},
+    base::progress::Progress,
     formats::{
         bolt::Bucket,
         pb::{requestpb::KeyWrite, wire::EntryRef},
@@ -54,7 +54,7 @@ pub fn find_vanished_keys<'a>(
     })?;
 
     remove_possibly_deleted_keys(&mut leases_by_missing_key, entries_between_dbs, progress)?;
-    Ok(leases_by_missing_key.into_keys().collect_set())
+    Ok(leases_by_missing_key.into_keys().collect::<BTreeSet<_>>())
 }
 
 fn is_in_any_range(sorted_ranges: &[RevisionRange], revision: i64) -> bool {

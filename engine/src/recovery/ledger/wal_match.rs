@@ -12,7 +12,6 @@ use super::{
     requests::{NO_LEASE, changes_alarm, deletes_key, may_put_key},
 };
 use crate::{
-    base::collections::{map_of, set_of},
     formats::pb::{
         requestpb::{InternalRaftRequest, KeyWrite},
         wire::EntryRef,
@@ -191,7 +190,7 @@ fn match_writes_backwards(
     // The keys are the revisions that the db may have had before the writes that were visited so
     // far.
     let mut alignments_by_revision =
-        map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
+        BTreeMap::from_iter([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
     let mut records_newest_first = Vec::new();
     let mut put_count = 0;
 
@@ -306,7 +305,7 @@ fn candidate_pairs(
     db: &IntactDb<'_>,
     writes_newest_first: &[WalWrite],
 ) -> Result<BTreeSet<WriteRevisionPair>, Error> {
-    let put_keys = set_of(writes_newest_first.iter().flat_map(WalWrite::put_keys));
+    let put_keys = BTreeSet::from_iter(writes_newest_first.iter().flat_map(WalWrite::put_keys));
     // Each later revision needs an entry, apart from the few that a forced start has discarded.
     let max_discarded_entries =
         if db.may_have_forced_new_cluster() { MAX_DISCARDED_ENTRIES } else { 0 };

@@ -16,7 +16,6 @@ use super::{
     wal_match::find_last_applied_write,
 };
 use crate::{
-    base::collections::StableSort,
     formats::pb::{kvpb::DeleteRangeRequest, requestpb::KeyWrite, wire::EntryRef},
     keyspace::mvcc::{Error, View},
 };
@@ -418,7 +417,7 @@ fn insert_keys_in_ranges(
     keys: &[&[u8]],
     mut ranges: Vec<Range<usize>>,
 ) {
-    ranges.stable_sort_by_key(|range| range.start);
+    ranges.sort_by_key(|range| range.start);
 
     let mut first_unvisited = 0;
     for range in ranges {

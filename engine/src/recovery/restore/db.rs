@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use super::{Error, Plan, json::member_json, raft, rescue::without_auth};
 use crate::{
-    base::collections::CollectTree,
     base::progress::Progress,
     formats::bolt::{
         Db,
@@ -130,7 +129,7 @@ fn member_records(plan: &Plan) -> Records {
         .members
         .iter()
         .map(|member| (member.id.to_string().into(), member_json(member).into()))
-        .collect_map()
+        .collect::<BTreeMap<_, _>>()
 }
 
 /// Adds the changed buckets and the raised revision to a `rewrite` of the whole db.

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use sha1::{Digest, Sha1};
 
 use crate::{
-    base::collections::StableSort,
     base::ids::{ClusterId, MemberId},
     base::url::{PeerUrl, UrlError},
 };
@@ -132,7 +131,7 @@ impl InitialCluster {
             members.entry(name.to_owned()).or_default().push(url);
         }
         for urls in members.values_mut() {
-            urls.stable_sort();
+            urls.sort();
         }
         Ok(Self { members })
     }
@@ -216,13 +215,13 @@ impl InitialCluster {
 
 fn sorted_texts(urls: &[PeerUrl]) -> Vec<String> {
     let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
-    texts.stable_sort();
+    texts.sort();
     texts
 }
 
 fn sorted_addresses(urls: &[PeerUrl]) -> Vec<(&str, Vec<u8>, &[u8])> {
     let mut addresses: Vec<_> = urls.iter().map(PeerUrl::address).collect();
-    addresses.stable_sort();
+    addresses.sort();
     addresses
 }
 

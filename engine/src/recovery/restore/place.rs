@@ -6,7 +6,6 @@ use std::{
 };
 
 use super::{Error, raft};
-use crate::base::collections::StableSort;
 use crate::base::staging::{IoError, is_mount_point};
 
 /// A file or directory that gets its final name with a single rename.
@@ -304,7 +303,7 @@ pub(crate) fn describe_files_in_the_way(error: &Error) -> Option<String> {
 
     let entries = entries.flatten().filter(|entry| entry.file_name() != LOST_AND_FOUND);
     let mut names: Vec<String> = entries.map(|entry| entry.path().display().to_string()).collect();
-    names.stable_sort();
+    names.sort();
 
     let listed = crate::base::finding::join_first_of_total(
         names.len() as u64,

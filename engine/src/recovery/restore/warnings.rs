@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::{Outcome, Plan, kubernetes::is_kubernetes_store};
 use crate::{
-    base::collections::StableSort,
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::ClusterId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
@@ -90,7 +89,7 @@ pub(crate) fn warnings(
 /// `name=url,…`.
 pub(crate) fn dropped_members(plan: &Plan, old: &NewMembership) -> Option<(Finding, String)> {
     let mut voters: Vec<&String> = old.members.iter().map(|member| &member.name).collect();
-    voters.stable_sort();
+    voters.sort();
     if voters.len() <= plan.cluster.members.len() {
         return None;
     }

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use super::Node;
 use crate::{
-    base::collections::StableSort,
     base::{ids::MemberId, url::PeerUrl},
     keyspace::schema::members,
 };
@@ -54,7 +53,7 @@ pub(super) fn client_urls<'m>(
     old: &[members::Member],
 ) -> Vec<(&'m Node, Vec<String>)> {
     let mut members: Vec<&Node> = members.iter().collect();
-    members.stable_sort_by(|a, b| a.name.cmp(&b.name));
+    members.sort_by(|a, b| a.name.cmp(&b.name));
 
     let mut ports = Ports::default();
     for member in &members {

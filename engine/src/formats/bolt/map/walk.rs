@@ -7,7 +7,6 @@ use std::{
 
 use super::{BucketPages, PageCode, PageCounts, PageMap, PageUse};
 use crate::{
-    base::collections::StableSort,
     base::parallel,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
@@ -232,7 +231,7 @@ impl<'a> Walk<'a, '_> {
             let mut summary = self.map_bucket(&bucket, number);
 
             // In a damaged tree, the order in which threads reach a leaf is random.
-            summary.nested.stable_sort_by_key(|(name, bucket)| (*name, root_page(bucket)));
+            summary.nested.sort_by_key(|(name, bucket)| (*name, root_page(bucket)));
             let parent_of_nested = Some(mapped.len());
             pending.extend(summary.nested.into_iter().map(|(name, bucket)| Pending {
                 bucket,

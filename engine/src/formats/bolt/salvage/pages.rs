@@ -9,7 +9,6 @@ use super::{
     found::{Found, element, table_end},
     page_size::{Guess, USUAL_PAGE_SIZE, guess},
 };
-use crate::base::collections::StableSort;
 use crate::base::raw::Raw;
 
 /// Maximum length of the element table of a leaf that no tree reaches, in bytes. bbolt splits
@@ -133,7 +132,7 @@ impl<'a> Pages<'a> {
         {
             let mut metas: Vec<Meta> =
                 chosen.slots.iter().filter_map(|slot| slot.as_ref().ok()).copied().collect();
-            metas.stable_sort_by_key(|meta| (std::cmp::Reverse(meta.txid), meta.slot));
+            metas.sort_by_key(|meta| (std::cmp::Reverse(meta.txid), meta.slot));
             let page_size = chosen.active.page_size as usize;
             return Self { file, page_size, guess: None, metas };
         }

@@ -2,7 +2,6 @@
 
 use super::{ReplayGoal, ReplayStart};
 use crate::{
-    base::collections::StableSort,
     base::{finding::Code, progress::Progress},
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, wire::EntryRef},
@@ -108,7 +107,7 @@ impl ArchivedWal {
             }
         }
 
-        entries.stable_sort_by_key(|archived| archived.entry.index);
+        entries.sort_by_key(|archived| archived.entry.index);
         entries.dedup_by_key(|archived| archived.entry.index);
         entries
     }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use crate::{
-    base::collections::CollectTree,
     base::ids::{ClusterId, MemberId},
     base::progress::{Progress, Silent},
     base::source::Access,
@@ -130,7 +129,7 @@ impl BackupFacts {
         self.index = manifest.consistent_index;
         self.cluster = manifest.cluster_id.or(self.cluster);
         self.sender = manifest.member_id;
-        self.members = manifest.members.iter().copied().collect_set();
+        self.members = manifest.members.iter().copied().collect::<BTreeSet<_>>();
     }
 
     /// Takes over the revision, the consistent index and the members from the backup's `db`. An
@@ -140,7 +139,8 @@ impl BackupFacts {
         let revision = KeySpace::open(&store)?.current_revision();
         let (meta, _) = MetaRecords::read(&store)?;
 
-        self.members = members(&store)?.records.iter().map(|member| member.id).collect_set();
+        self.members =
+            members(&store)?.records.iter().map(|member| member.id).collect::<BTreeSet<_>>();
         self.revision = Some(revision);
         self.index = meta.consistent_index;
         Ok(())

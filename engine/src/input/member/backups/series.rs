@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BackupFacts, is_clearly_later};
 use crate::{
-    base::collections::{StableSort, set_of},
     base::{ids::MemberId, time::Time},
     input::shelf::{DateOrder, day_in_path},
 };
@@ -142,7 +141,7 @@ pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
     }
 
     for mut files in by_path_pattern.into_values() {
-        let mtimes = set_of(files.iter().filter_map(|file| file.time));
+        let mtimes = BTreeSet::from_iter(files.iter().filter_map(|file| file.time));
         let were_copied_together =
             !is_clearly_later(mtimes.last().copied(), mtimes.first().copied());
         if !were_copied_together {
@@ -164,7 +163,7 @@ fn unambiguous_days_in_paths(files: &[&mut BackupFacts]) -> Option<Vec<Time>> {
     };
     let chronological_order = |days: &[Time]| {
         let mut positions = Vec::from_iter(0..days.len());
-        positions.stable_sort_by_key(|position| days[*position]);
+        positions.sort_by_key(|position| days[*position]);
         positions
     };
     let names_several_days = |days: &Vec<Time>| days.iter().any(|day| Some(day) != days.first());

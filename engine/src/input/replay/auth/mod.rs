@@ -16,7 +16,6 @@ use prost::Message as _;
 
 use super::{error, error::Error, password, state::Records};
 use crate::{
-    base::collections::CollectTree,
     base::parallel,
     formats::pb::{
         authpb::{Permission, PermissionType, Role, User},
@@ -129,8 +128,9 @@ impl Auth {
             loaded.users.insert(user.name.clone(), user);
         }
         let roles = error::require_intact(auth::roles(store)?)?.into_iter();
-        loaded.roles =
-            roles.map(|role| (role.name, RolePermissions::new(role.key_permission))).collect_map();
+        loaded.roles = roles
+            .map(|role| (role.name, RolePermissions::new(role.key_permission)))
+            .collect::<BTreeMap<_, _>>();
         Ok(loaded)
     }
 
@@ -143,7 +143,7 @@ impl Auth {
     /// the hash itself, so the stored bytes differ from those of the original member. The password
     /// still works.
     pub fn resalted(&self) -> BTreeSet<Vec<u8>> {
-        self.clear_passwords.keys().cloned().collect_set()
+        self.clear_passwords.keys().cloned().collect()
     }
 
     /// Returns the content of all buckets that the entries changed.

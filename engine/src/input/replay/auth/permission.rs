@@ -2,7 +2,6 @@
 
 use std::{cmp::Ordering, collections::BTreeMap, ops::Bound as RangeBound};
 
-use crate::base::collections::StableSort;
 use crate::formats::pb::authpb::{Permission, PermissionType};
 
 /// One end of a range of keys.
@@ -160,7 +159,7 @@ impl Coverage {
     ) {
         let mut ranges: Vec<KeyRange<&[u8]>> =
             permissions.filter_map(|permission| permitted_range(permission, access)).collect();
-        ranges.stable_sort_by(|a, b| a.begin.compare(&b.begin));
+        ranges.sort_by(|a, b| a.begin.compare(&b.begin));
 
         let mut ranges = ranges.into_iter();
         let Some(mut merged) = ranges.next() else { return };

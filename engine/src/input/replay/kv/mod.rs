@@ -26,7 +26,6 @@ use extremes::Extremes;
 use sorted::SortedKeys;
 
 use crate::{
-    base::collections::CollectTree,
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueEncoding},
@@ -268,8 +267,9 @@ impl<'a> KeyValues<'a> {
 
     /// The changed keys from `first` on that exist, in order, each with its position in `written`.
     fn puts_from(&self, first: &[u8]) -> impl Iterator<Item = (&Vec<u8>, &usize)> {
-        let sorted_puts =
-            self.sorted_puts.get_or_init(|| self.latest_puts.keys().cloned().collect_set());
+        let sorted_puts = self
+            .sorted_puts
+            .get_or_init(|| self.latest_puts.keys().cloned().collect::<BTreeSet<_>>());
         sorted_puts
             .range::<[u8], _>((Bound::Included(first), Bound::Unbounded))
             .filter_map(|key| self.latest_puts.get_key_value(key))

@@ -11,7 +11,7 @@
 //! The entries that can create a revision are numbered from 1, and a [`Pin`] ties such a number to
 //! a revision. The *sure* pins are those from the first such write on.
 
-use std::{cell::LazyCell, ops::Range};
+use std::{cell::LazyCell, collections::BTreeSet, ops::Range};
 
 use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
@@ -24,7 +24,6 @@ use super::{
     zeroed::{has_zeros, is_zeroed},
 };
 use crate::{
-    base::collections::set_of,
     base::finding::{
         Code, Finding, Place, Severity, comma_list_up_to, counted, join_first_of_total,
     },
@@ -622,7 +621,7 @@ impl WritingEntries {
             Some(Vec::from_iter(between.iter().filter(|it| are_too_many || is_read(it))))
         });
 
-        let keys = set_of(accepted_puts.flatten().map(|it| &it.key));
+        let keys = BTreeSet::from_iter(accepted_puts.flatten().map(|it| &it.key));
         let message = format!(
             "the db is missing keys that the WAL records as written and never deleted: {}",
             comma_list_up_to(keys.iter().map(|key| key.escape_ascii()), MAX_NAMED)

@@ -18,7 +18,6 @@ use super::{
     writes::{keeps_old_value_or_lease, key_digest, prefix_digest},
 };
 use crate::{
-    base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, comma_list_up_to, counted},
     base::progress::Silent,
     formats::pb::{
@@ -213,9 +212,10 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         let are_prefixes_apart = !leased.is_empty() && leased.is_disjoint(plain);
         let is_certain = lost.iter().any(|it| {
             are_prefixes_apart || it.absent.is_empty() || last_old_revoke < Some(&it.index)
-        }) || set_of(lost.iter().map(|it| &it.name)).len() >= ENOUGH_LOST_KEYS;
+        }) || BTreeSet::from_iter(lost.iter().map(|it| &it.name)).len()
+            >= ENOUGH_LOST_KEYS;
 
-        let sorted = set_of(lost.iter().map(|it| (it.index, &it.name)));
+        let sorted = BTreeSet::from_iter(lost.iter().map(|it| (it.index, &it.name)));
         let message = format!(
             "according to the WAL, the db is missing at least {} that etcd must have accepted: {}",
             counted(sorted.len() as u64, "write", "writes"),
@@ -251,7 +251,11 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         }
 
         let sorted_keys = self.sorted_keys.take().map_or_else(
-            || Ok::<_, Error>(self.key_index()?.sorted_keys()?.into_iter().collect_set()),
+            || {
+                Ok::<_, Error>(
+                    self.key_index()?.sorted_keys()?.into_iter().collect::<BTreeSet<_>>(),
+                )
+            },
             Ok,
         )?;
         let sorted_keys = self.sorted_keys.insert(sorted_keys);

@@ -13,7 +13,6 @@ pub(crate) use v2::roster;
 
 use super::{Line, Refusal, error, error::Error, state::Records};
 use crate::{
-    base::collections::CollectTree,
     base::ids::MemberId,
     formats::pb::{
         entry::Decoded,
@@ -38,7 +37,7 @@ struct Conf {
 
 impl From<ConfState> for Conf {
     fn from(mut rest: ConfState) -> Self {
-        let set = |ids: &mut Vec<u64>| std::mem::take(ids).into_iter().collect_set();
+        let set = |ids: &mut Vec<u64>| std::mem::take(ids).into_iter().collect::<BTreeSet<_>>();
         Self { voters: set(&mut rest.voters), learners: set(&mut rest.learners), rest }
     }
 }
@@ -298,7 +297,7 @@ impl Membership {
         if self.removed_changed {
             // Keys are sorted as text, not as numbers.
             let keys: BTreeSet<String> =
-                self.db.removed().iter().map(MemberId::to_string).collect_set();
+                self.db.removed().iter().map(MemberId::to_string).collect();
             let records = keys.into_iter().map(|id| (id.into_bytes(), b"removed".to_vec()));
             buckets.push((bucket::MEMBERS_REMOVED, records.collect()));
         }

@@ -1,7 +1,6 @@
 //! Applies to a backup the changes that a restore makes.
 
 use crate::{
-    base::collections::StableSort,
     base::ids::MemberId,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, requestpb::AlarmAction},
@@ -33,7 +32,7 @@ pub(crate) fn patch_as_restored(
             conf.voters.push(change.node_id());
         }
     }
-    members.stable_sort();
+    members.sort();
     members.dedup_by(|member, other| member.0 == other.0);
 
     let mut content = bump_changes(backup, start)?;

@@ -9,7 +9,6 @@ use siphasher::sip::SipHasher13;
 
 use super::image::keeps_alarms;
 use crate::{
-    base::collections::{StableSort, set_of},
     base::{crc32c::crc32c, progress::Progress},
     formats::bolt::Db,
     formats::pb::{
@@ -115,7 +114,7 @@ impl<'l, 'a> TrialRunner<'l, 'a> {
         let line = Line::detect(&MetaRecords::read(&store)?.0, self.log);
         let mut keys = KeyValues::open(&space, progress)?;
         // The trial with the far start runs first, and suggests the other starts.
-        let (mut trials, mut starts) = (Vec::new(), set_of([FAR]));
+        let (mut trials, mut starts) = (Vec::new(), BTreeSet::from_iter([FAR]));
         while let Some(revision) = starts.pop_first() {
             progress.go_on()?;
             let start = StartGuess {
@@ -181,7 +180,7 @@ fn likely_starts(suggested: &[i64]) -> impl Iterator<Item = i64> {
     }
 
     let mut frequent: Vec<(i64, usize)> = counts.into_iter().collect();
-    frequent.stable_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    frequent.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     first.into_iter().chain(frequent.into_iter().take(FREQUENT_STARTS).map(|(start, _)| start))
 }
 

@@ -2,7 +2,6 @@
 
 use super::{Bombs, Item, Role};
 use crate::{
-    base::collections::StableSort,
     base::ids::MemberId,
     base::progress::{Progress, Silent},
     base::time::Time,
@@ -33,7 +32,7 @@ pub(in crate::jobs) fn describe_items<'i>(
 /// the same time, their revisions decide.
 pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
     let mut positions = Vec::from_iter(0..backups.len());
-    positions.stable_sort_by_key(|position| {
+    positions.sort_by_key(|position| {
         let backup = &backups[*position];
         (backup.time.map(Time::whole), backup.revision.unwrap_or(i64::MAX))
     });

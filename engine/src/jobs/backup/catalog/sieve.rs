@@ -2,14 +2,13 @@
 //! inventory does not open them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use super::{Companion, Depth};
 use crate::{
-    base::collections::set_of,
     base::progress::Progress,
     base::staging::{final_name, in_use, is_abandoned},
     input::archive::{FolderListing, Stored},
@@ -107,7 +106,7 @@ impl Sieve<'_> {
     fn take_node_files(&self, folder: &mut FolderListing, sifted: &mut Sifted) {
         let bundles =
             Vec::from_iter(folder.files.extract_if(.., |file| is_node_files_path(&file.path)));
-        let others = set_of(folder.files.iter().map(|file| &file.path));
+        let others = BTreeSet::from_iter(folder.files.iter().map(|file| &file.path));
         for Stored { path, .. } in bundles {
             let backup = backup_of(&path).unwrap_or_default();
             let is_paired = others.contains(&backup);

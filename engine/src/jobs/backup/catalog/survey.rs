@@ -12,7 +12,6 @@ use serde::Serialize;
 
 use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED};
 use crate::{
-    base::collections::{StableSort, set_of},
     base::os::FlattenedError,
     base::progress::Progress,
     base::staging::IoError,
@@ -163,7 +162,7 @@ impl Shelf {
         let Sifted { mut companions, chains, orphans, unwanted } = sifted;
 
         let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
-        let members = set_of(members.map(|entry| entry.path.clone()));
+        let members = BTreeSet::from_iter(members.map(|entry| entry.path.clone()));
         let is_in_member = |path: &Path| path.ancestors().skip(1).any(|dir| members.contains(dir));
         let is_shown = |path: &Path| depth == Depth::Everything || !is_in_member(path);
         companions.retain(|it| is_shown(&it.path));
@@ -181,8 +180,8 @@ impl Shelf {
         }
 
         let mut shelf = survey.shelf;
-        shelf.items.stable_sort_by(|one, other| one.file.path.cmp(&other.file.path));
-        shelf.companions.stable_sort_by(|one, other| one.path.cmp(&other.path));
+        shelf.items.sort_by(|one, other| one.file.path.cmp(&other.file.path));
+        shelf.companions.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(shelf)
     }
 }

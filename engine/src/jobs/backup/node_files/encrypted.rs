@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    base::collections::CollectTree,
     base::finding::{Code, Finding, Place, comma_list_up_to},
     base::parallel,
     base::progress::Progress,
@@ -71,7 +70,7 @@ pub(in crate::jobs) fn missing_encryption_keys_note(
         keys
     });
 
-    let keys: BTreeSet<(String, String)> = keys.into_iter().flatten().collect_set();
+    let keys: BTreeSet<(String, String)> = keys.into_iter().flatten().collect();
     let names =
         keys.iter().map(|(provider, name)| format!("{} key {name:?}", provider.escape_debug()));
     let message = format!(

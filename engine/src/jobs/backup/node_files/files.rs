@@ -11,7 +11,6 @@ use serde_json::Value;
 
 use super::settings::{self, ADMIN_CONF, KUBELET_CONF, KUBELET_CONFIG, document};
 use crate::{
-    base::collections::CollectTree,
     base::{edited, time::Time},
     error::{Cause, Error},
     kubernetes::kube::certs::{Certificate, in_pem},
@@ -111,7 +110,7 @@ impl NodeFiles {
     fn required_paths(&self) -> BTreeSet<PathBuf> {
         let containers = self.pods().into_iter().flat_map(|pod| settings::control_plane(&pod));
         let named = containers.flat_map(|it| settings::node_config_paths(&it));
-        named.chain([KUBELET_CONF, KUBELET_CONFIG].map(PathBuf::from)).collect_set()
+        named.chain([KUBELET_CONF, KUBELET_CONFIG].map(PathBuf::from)).collect()
     }
 
     /// Checks that the files are safe to write, and are complete for a control plane node.
@@ -182,7 +181,7 @@ impl NodeFiles {
 
     /// Returns the addresses on which etcd listens, and which the machine must therefore have.
     pub fn addresses(&self) -> BTreeSet<std::net::IpAddr> {
-        self.pods().iter().flat_map(settings::addresses).collect_set()
+        self.pods().iter().flat_map(settings::addresses).collect()
     }
 }
 

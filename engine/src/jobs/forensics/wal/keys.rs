@@ -1,7 +1,6 @@
 //! Names the keys of a request in a few words.
 
 use crate::{
-    base::collections::StableSort,
     base::text::visible,
     input::wal_changes::{EffectOnKeys, Request, WriteKind},
 };
@@ -13,7 +12,7 @@ pub(super) fn written_keys(request: &Request<'_>) -> String {
     let may_have_run =
         request.writes.iter().filter(|it| request.branch.is_none_or(|ran| it.branch == Some(ran)));
     let mut writes = Vec::from_iter(may_have_run);
-    writes.stable_sort_by_key(|write| write.effect == EffectOnKeys::Unchanged);
+    writes.sort_by_key(|write| write.effect == EffectOnKeys::Unchanged);
     let Some(first) = writes.first() else {
         return request.writes.first().map(|write| visible(write.key)).unwrap_or_default();
     };

@@ -10,7 +10,6 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    base::collections::StableSort as _,
     base::os::MetadataExt as _,
     input::datadir::{self, MemberFiles},
     input::member::{Opened, Options},
@@ -101,7 +100,7 @@ impl DiskUsage {
             }
         }
 
-        usage.other_files.stable_sort_by(|a, b| b.bytes.cmp(&a.bytes).then(a.path.cmp(&b.path)));
+        usage.other_files.sort_by(|a, b| b.bytes.cmp(&a.bytes).then(a.path.cmp(&b.path)));
         usage.other_files.truncate(limit);
         usage.total = usage.db + usage.wal + usage.raft_snapshots + usage.other + dir_bytes;
         usage.unreadable = counter.unreadable;

@@ -18,7 +18,6 @@ use super::{
     read_object,
 };
 use crate::{
-    base::collections::CollectTree,
     base::parallel,
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
@@ -223,7 +222,7 @@ fn runs_in_order<'a, 'v>(
     let types = requests.iter().filter(|request| request.name.is_none() && !request.is_second_view);
     let requests: BTreeMap<(&str, &str), _> = types
         .map(|request| ((&*request.resource.group, &*request.resource.plural), request))
-        .collect_map();
+        .collect();
     let resource_of = |(_, key): &KeyPair<'v>| (key.group, key.resource);
     let run = |(key, _): &'v KeyPair<'v>| {
         Some(Run { prefix: layout.prefixes.find(key)?.0, keys: slice::from_ref(key) })
@@ -245,7 +244,7 @@ fn first_keys<'v>(runs: &RunsByResource<'v>) -> KeysByResource<'v> {
         let limit = if *resource == "customresourcedefinitions" { usize::MAX } else { 1 };
         ((*group, *resource), objects.take(limit).collect())
     });
-    keys.collect_map()
+    keys.collect::<BTreeMap<_, _>>()
 }
 
 /// The options of [`get`], with the selectors and the encryption configuration parsed.

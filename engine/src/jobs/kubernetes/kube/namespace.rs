@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::{
-    base::collections::CollectTree,
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     jobs::{
@@ -198,14 +197,14 @@ pub(super) fn restorable<'k>(
     // Report the volumes and definitions that the kept objects need.
     let names_of = |resource: &str| -> BTreeSet<&str> {
         let keys = kept.iter().filter(|(_, key)| key.resource == resource);
-        keys.map(|(_, key)| key.name).collect_set()
+        keys.map(|(_, key)| key.name).collect::<BTreeSet<_>>()
     };
     let (volumes, definitions) =
         (names_of("persistentvolumes"), names_of("customresourcedefinitions"));
     restoring.claims.retain(|claim| !volumes.contains(claim.volume.as_str()));
     add_reclaim_policies(store, &mut restoring.claims, configuration, progress)?;
     let resources: BTreeSet<_> =
-        kept.iter().map(|(_, key)| with_group(key.resource, key.group)).collect_set();
+        kept.iter().map(|(_, key)| with_group(key.resource, key.group)).collect();
     let defined = store.layout.objects().filter(|(_, key)| key.is_definition());
     for (_, key) in defined.filter(|(_, key)| resources.contains(key.name)) {
         match definitions.contains(key.name) {
@@ -239,7 +238,7 @@ pub(in crate::jobs) fn add_reclaim_policies(
     if claims.is_empty() {
         return Ok(());
     }
-    let names: BTreeSet<&str> = claims.iter().map(|claim| claim.volume.as_str()).collect_set();
+    let names: BTreeSet<&str> = claims.iter().map(|claim| claim.volume.as_str()).collect();
     let volumes = store.layout.objects().filter(|(_, key)| {
         (key.group, key.resource) == ("", "persistentvolumes") && names.contains(key.name)
     });
@@ -247,8 +246,7 @@ pub(in crate::jobs) fn add_reclaim_policies(
     let policies = map_objects(store, &volumes, configuration, progress, |_, volume| {
         Some(volume.json().pointer("/spec/persistentVolumeReclaimPolicy")?.as_str()?.to_owned())
     })?;
-    let policies: BTreeMap<_, _> =
-        volumes.iter().map(|(_, key)| key.name).zip(policies).collect_map();
+    let policies: BTreeMap<_, _> = volumes.iter().map(|(_, key)| key.name).zip(policies).collect();
     for claim in claims {
         claim.reclaim_policy = policies.get(claim.volume.as_str()).cloned().flatten().flatten();
     }

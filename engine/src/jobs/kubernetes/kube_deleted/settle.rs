@@ -7,7 +7,6 @@ use std::{
 };
 
 use super::lives::{KeyLives, Life};
-use crate::base::collections::StableSort;
 
 /// Identifies an object, as far as it can be read. All versions of an object have the same uid, and
 /// all copies of a version have the same revision and content.
@@ -98,7 +97,7 @@ pub(super) fn deleted_lives<'a>(
         }
     }
 
-    objects.stable_sort_by_key(|object| {
+    objects.sort_by_key(|object| {
         (object.life.revision.or(object.life.deleted).unwrap_or(i64::MAX), object.life.deleted_by)
     });
     deletions.sort_unstable();
@@ -177,9 +176,7 @@ fn assign_deletions(objects: &mut Vec<Object<'_>>, deletions: Vec<i64>) {
     }
     let lost = lost.into_iter();
     objects.extend(lost.map(|life| Object { has_uid: false, life, exists: false }));
-    objects.stable_sort_by_key(|object| {
-        object.life.revision.or(object.life.deleted).unwrap_or(i64::MAX)
-    });
+    objects.sort_by_key(|object| object.life.revision.or(object.life.deleted).unwrap_or(i64::MAX));
 }
 
 #[cfg(test)]

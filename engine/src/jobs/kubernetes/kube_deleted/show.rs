@@ -8,7 +8,6 @@ use super::{
     search::{Objects, Search},
 };
 use crate::{
-    base::collections::StableSort,
     base::parallel,
     error::Error,
     input::clock::{Bounds, Clock},
@@ -78,7 +77,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         .into_iter()
         .filter(|item| options.includes(item.key, &requests) && presenter.is_recent(&item.life))
         .collect();
-    chosen.stable_sort_by_key(|item| item.key.apply_order());
+    chosen.sort_by_key(|item| item.key.apply_order());
 
     let mut summary = Summary {
         missing: missing(search, options, &requests, &chosen),

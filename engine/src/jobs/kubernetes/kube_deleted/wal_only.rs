@@ -1,10 +1,9 @@
 //! Finds deleted objects in the WAL of a member whose db is missing, empty or damaged.
 
-use std::{cell::Cell, path::Path};
+use std::{cell::Cell, collections::BTreeMap, path::Path};
 
 use super::{Options, search::Sources};
 use crate::{
-    base::collections::map_of,
     base::progress::Progress,
     error::Error,
     input::member,
@@ -56,7 +55,7 @@ pub(super) fn with_sources<T>(
     question: impl FnOnce(Sources<'_>) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let deleted = wal.deleted_keys().iter();
-    let values = map_of(deleted.map(|it| (it.key, it.value.unwrap_or_default())));
+    let values = BTreeMap::from_iter(deleted.map(|it| (it.key, it.value.unwrap_or_default())));
     let keys = Vec::from_iter(values.keys().copied());
     let layout = Layout::survey(&keys, options.objects.prefix.as_deref(), &|keys| {
         Ok(keys.iter().map(|key| KeyContent::of(key, values[key])).collect())

@@ -10,7 +10,6 @@ use std::{
 
 use super::tail::ReplayPosition;
 use crate::{
-    base::collections::map_of,
     base::progress::Progress,
     error::Error,
     forensics::salvage,
@@ -153,7 +152,7 @@ fn for_each_key_record<'a>(
 
 /// Copies all buckets of `db` into memory, but leaves the bucket `key` empty.
 fn copy_other_buckets(db: Db<'_>) -> Result<BTreeMap<Vec<u8>, Records>, Error> {
-    let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
+    let mut buckets = BTreeMap::from_iter([(bucket::KEY.into(), Records::new())]);
 
     for bucket_entry in db.root().items() {
         let bucket_entry = bucket_entry?;

@@ -8,7 +8,6 @@ use super::{
     tail::{DoubtfulReplay, ReplayPosition},
 };
 use crate::{
-    base::collections::set_of,
     base::finding::{Code, Finding, Place, Severity, comma_list_up_to, counted},
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
@@ -142,7 +141,7 @@ impl LossTracker {
     fn warn_of_unverified_records(&mut self, salvage_report: &Report) {
         let unverified_ranges = &salvage_report.keys.runs;
 
-        for reason in set_of(unverified_ranges.iter().map(|records| records.doubt)) {
+        for reason in BTreeSet::from_iter(unverified_ranges.iter().map(|records| records.doubt)) {
             let ranges = unverified_ranges
                 .iter()
                 .filter(|records| records.doubt == reason)
@@ -183,8 +182,9 @@ impl LossTracker {
 
         let assumptions = &mut self.losses.assumptions;
         assumptions.joined_records.clone_from(&merge_report.unproven_records);
-        assumptions.keys_with_assumed_versions =
-            set_of(merge_report.unverified_keys.iter().map(|KeyName(key)| key.clone()));
+        assumptions.keys_with_assumed_versions = BTreeSet::from_iter(
+            merge_report.unverified_keys.iter().map(|KeyName(key)| key.clone()),
+        );
         assumptions.last_joined_revision = merge_report.replay_start_revision;
         assumptions.is_consistent_index_assumed = merge_report.is_replay_start_assumed;
 

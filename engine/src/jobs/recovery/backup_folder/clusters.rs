@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    base::collections::{CollectTree, StableSort},
     base::{ids::MemberId, progress::Progress},
     input::in_place::StreamingScanNeeds,
     input::member::{self, BackupFacts, Opened, Options, SeriesGrouping, group_into_series},
@@ -24,7 +23,7 @@ pub(super) type Series = Vec<BackupFacts>;
 /// comes last.
 pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let mut sorted = Vec::from_iter(backups);
-    sorted.stable_sort_by_key(|backup| backup.sort_key());
+    sorted.sort_by_key(|backup| backup.sort_key());
     let backups_at = |positions: Vec<usize>| {
         positions.into_iter().map(|position| sorted[position].clone()).collect()
     };
@@ -36,7 +35,7 @@ pub(super) fn has_ids_of_input(backup: &BackupFacts, inputs: &[&Examined]) -> bo
     inputs.iter().any(|Examined { facts, .. }| {
         let in_db = facts.state.iter().flat_map(|state| &state.members).map(|member| member.id);
         let in_log = facts.log.iter().flat_map(|log| &log.conf.voters).map(|id| MemberId(*id));
-        let members = in_db.chain(in_log).chain(facts.member).collect_set();
+        let members = in_db.chain(in_log).chain(facts.member).collect::<BTreeSet<_>>();
         let input = BackupFacts { cluster: facts.cluster, members, ..BackupFacts::default() };
         backup.is_same_cluster_as(&input) == Some(true)
     })
@@ -116,7 +115,7 @@ fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> O
 fn ran_concurrently(one: &Series, other: &Series) -> bool {
     const MIN_TURNS: usize = 6;
     let mut both = Vec::from_iter(one.iter().chain(other).filter(|it| it.cluster.is_some()));
-    both.stable_sort_by_key(|backup| backup.sort_key());
+    both.sort_by_key(|backup| backup.sort_key());
     both.chunk_by(|backup, next| backup.cluster == next.cluster).count() >= MIN_TURNS
 }
 
@@ -151,5 +150,5 @@ fn have_common_past(one: &Opened, other: &Opened) -> Option<bool> {
 /// The peer URLs of all members in `store`, or `None` if they cannot be read.
 fn peer_urls(store: &Store<'_>) -> Option<BTreeSet<String>> {
     let listed = members(store).ok()?.records;
-    Some(listed.into_iter().flat_map(|member| member.peer_urls).collect_set())
+    Some(listed.into_iter().flat_map(|member| member.peer_urls).collect::<BTreeSet<_>>())
 }

@@ -8,7 +8,6 @@ use std::{
 
 use super::{BackupFolder, clusters};
 use crate::{
-    base::collections::CollectTree,
     base::progress::Progress,
     error::{Cause, Error},
     input::archive::{self, PackedTree, UnappliedSourceKind},
@@ -214,7 +213,7 @@ impl BackupFolder {
     /// input of its own.
     pub fn archives(&self) -> BTreeSet<PathBuf> {
         let parts = self.entries.iter().filter(|entry| entry.is_part_of_archive());
-        parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect_set()
+        parts.filter_map(|part| Some(part.path.parent()?.to_owned())).collect()
     }
 
     /// The copies of member dirs in this folder.

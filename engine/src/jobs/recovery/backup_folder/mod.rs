@@ -21,7 +21,6 @@ use std::{
 pub(super) use self::naming::with_newest_backup;
 use self::{clusters::Series, timeline::Timeline};
 use crate::{
-    base::collections::{StableSort, map_of, set_of},
     base::finding::{self, Code},
     base::progress::Progress,
     error::Error,
@@ -221,7 +220,7 @@ impl BackupFolder {
         }
         let own = self.series.iter().zip(related).filter(|(_, is_related)| *is_related);
         let mut backups = Vec::from_iter(own.flat_map(|(series, _)| series));
-        backups.stable_sort_by_key(|backup| backup.sort_key());
+        backups.sort_by_key(|backup| backup.sort_key());
         Ok(Timeline { backups, unusable: BTreeSet::new() })
     }
 
@@ -229,8 +228,8 @@ impl BackupFolder {
     /// position `taken` of `timeline`. An entry that is no known backup, such as a copy of a
     /// member, cannot be ordered, so it counts as possibly later.
     fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<UnchosenBackupFile> {
-        let positions = map_of(timeline.backups.iter().map(|it| &it.path).zip(0..));
-        let all_backups = set_of(self.backups().map(|backup| &backup.path));
+        let positions = BTreeMap::from_iter(timeline.backups.iter().map(|it| &it.path).zip(0..));
+        let all_backups = BTreeSet::from_iter(self.backups().map(|backup| &backup.path));
         let mut siblings = Vec::new();
         for entry in &self.entries {
             let why_not_chosen =

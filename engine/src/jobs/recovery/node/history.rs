@@ -13,7 +13,6 @@ use super::{
     unasked::{is_routine, is_unasked},
 };
 use crate::{
-    base::collections::StableSort,
     base::{progress::Progress, time::Time},
     error::Error,
     formats::pb::{txnpb::Request, wire::EntryRef},
@@ -152,7 +151,7 @@ impl Node {
             .transpose()?
             .unwrap_or_default();
         let mut records = items.iter().map(Record::decode).collect::<Result<Vec<_>, _>>()?;
-        records.stable_sort_by_key(|record| record.key.revision.main);
+        records.sort_by_key(|record| record.key.revision.main);
         let first =
             space.bucket().and_then(|bucket| Record::decode(&bucket.items().next()?.ok()?).ok());
         Ok(History {

@@ -7,7 +7,6 @@ use std::{
 
 use super::kubelet_settings::{self, KubeletStart, ReadFile, Reserve, Settings};
 use crate::{
-    base::collections::StableSort,
     base::{edited, staging::IoError},
     error::Error,
     jobs::{reading::text::read_config_file, recovery::restore_nodes::with_suffix},
@@ -239,6 +238,6 @@ fn manifest_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     };
     let visible = entries.iter().filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
     let mut files = Vec::from_iter(visible.map(fs::DirEntry::path).filter(|path| path.is_file()));
-    files.stable_sort();
+    files.sort();
     Ok(files)
 }

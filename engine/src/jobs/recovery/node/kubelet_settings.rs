@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::processes::{flag_value, services};
 use crate::{
-    base::collections::StableSort,
     base::staging::parent,
     jobs::recovery::restore_nodes::{KUBEADM_MANIFESTS, service},
     kubernetes::yaml,
@@ -217,7 +216,7 @@ fn drop_ins(top: &Path) -> Vec<PathBuf> {
             }
         }
     }
-    files.stable_sort();
+    files.sort();
     files
 }
 

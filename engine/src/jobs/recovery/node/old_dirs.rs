@@ -21,7 +21,6 @@ use super::{
     unasked::is_unasked,
 };
 use crate::{
-    base::collections::{StableSort, set_of},
     base::{
         ids::{ClusterId, MemberId},
         progress::Progress,
@@ -167,7 +166,7 @@ impl Node {
         let last_write_of = |cluster| {
             times.iter().filter(|(other, _)| *other == cluster).map(|(_, time)| *time).max()
         };
-        dirs.stable_sort_by_key(|dir| {
+        dirs.sort_by_key(|dir| {
             let is_empty = dir.revision == Some(1) && dir.is_unused;
             let age = Reverse((last_write_of(dir.cluster), dir.last_index, dir.modified));
             (is_empty, dir.is_unused, dir.is_file, dir.has_successor, age)
@@ -256,7 +255,8 @@ impl Node {
         if let Some(unit) = &self.unit {
             let unit_dbs =
                 open_dbs().into_iter().filter(|db| db.is_of_unit(unit) && !db.is_deleted);
-            let known = set_of(places.iter().filter_map(|dir| dir.canonicalize().ok()));
+            let known =
+                BTreeSet::from_iter(places.iter().filter_map(|dir| dir.canonicalize().ok()));
             let members = unit_dbs.map(|db| parent(parent(&db.path)).to_owned());
             places
                 .extend(members.filter(|dir| !known.contains(dir) && !known.contains(parent(dir))));
@@ -266,7 +266,7 @@ impl Node {
         let is_set_aside =
             |path: &Path| path.ancestors().take(2).any(|dir| name(dir).contains("etcdsnap-"));
         let members = places.into_iter().flat_map(|place| [place.join("member"), place]);
-        set_of(members.filter(|dir| {
+        BTreeSet::from_iter(members.filter(|dir| {
             datadir::is_member(dir) && dir.canonicalize().ok() != own_dir && !is_set_aside(dir)
         }))
     }
@@ -410,7 +410,7 @@ impl Node {
             let view = View::latest(&KeySpace::open(store)?, progress)?;
             let logged_keys =
                 logged.iter().filter(|it| it.value.is_some()).map(|it| it.key.as_slice());
-            let all_keys = set_of(view.all_keys().iter().copied().chain(logged_keys));
+            let all_keys = BTreeSet::from_iter(view.all_keys().iter().copied().chain(logged_keys));
             let user_keys = all_keys.iter().filter(|key| !is_unasked(self.prefix(), key));
             let keys = Vec::from_iter(
                 user_keys.take(MAX_NAMED_KEYS).map(|key| key.escape_ascii().to_string()),

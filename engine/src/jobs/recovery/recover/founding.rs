@@ -1,8 +1,9 @@
 //! Derives the token, and thus the id, of a recovered cluster from its state. The id can later
 //! prove which state the cluster began with.
 
+use std::collections::BTreeSet;
+
 use crate::{
-    base::collections::set_of,
     base::{
         ids::{ClusterId, StableHasher},
         progress::Progress,
@@ -83,7 +84,7 @@ pub(in crate::jobs::recovery) fn prove_origin(
     let pairs = logged
         .iter()
         .flat_map(|peer| peer.peer_urls.iter().map(|url| format!("{}={url}", peer.name)));
-    let logged = Vec::from_iter(set_of(pairs)).join(",");
+    let logged = Vec::from_iter(BTreeSet::from_iter(pairs)).join(",");
     let gives_id = |members: &str, bump: u64| {
         let token = token(
             (recovered.cluster, &recovered.voter_evidence),

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 
 use crate::{
-    base::collections::StableSort,
     input::member::{Base, DbState, Opened, Rebuilt},
     jobs::recovery::restore::InputChecks,
     recovery::diagnose::cluster::{Examined, RecoveryOutcome},
@@ -60,7 +59,7 @@ pub(super) fn describe_rebuild(
     inputs.retain(|input| used.contains(&&input.facts.path.display().to_string()));
     let supplies_wal =
         |input: &Examined| recovery.logs.contains(&input.facts.path.display().to_string());
-    inputs.stable_sort_by_key(|input| supplies_wal(input));
+    inputs.sort_by_key(|input| supplies_wal(input));
     let source = |input: &&Examined| match &input.facts.wal_dir {
         Some(wal_dir) if supplies_wal(input) => wal_dir.clone(),
         _ => input.facts.path.clone(),

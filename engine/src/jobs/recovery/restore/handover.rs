@@ -1,11 +1,10 @@
 //! The checks, warnings and start commands of every job that makes a new cluster from an old one's
 //! data.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use super::{DataDir, KnownInputFacts};
 use crate::{
-    base::collections::CollectTree,
     base::finding::{Code, Finding, Place},
     base::ids::ClusterId,
     error::Error,
@@ -162,7 +161,7 @@ fn refuse_merged_members(plan: &Plan, old_members: &[members::Member]) -> Result
             .iter()
             .map(|old_member| &old_member.peer_urls)
             .filter(|urls| urls.iter().any(|url| new_member.peer_urls.contains(url)))
-            .collect_set();
+            .collect::<BTreeSet<_>>();
 
         let old_member_count = overlapping_url_lists.len();
         if old_member_count > 1 {

@@ -35,7 +35,6 @@ use super::{
     restore::{self, ReplacedMember, Restored},
 };
 use crate::{
-    base::collections::StableSort,
     base::finding::Code,
     base::os::{self, MetadataExt as _},
     base::progress::Progress,
@@ -315,7 +314,7 @@ fn derive_nodes(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     let mut left_out: Vec<String> =
         members.iter().flat_map(|member| &member.others).map(|other| other.name.clone()).collect();
     left_out.retain(|name| cluster.peer_urls(name).is_none());
-    left_out.stable_sort();
+    left_out.sort();
     left_out.dedup();
 
     let nodes = members

@@ -8,7 +8,6 @@ use std::{
 };
 
 use super::with_suffix;
-use crate::base::collections::CollectTree;
 use crate::base::staging::{IoError, parent};
 
 /// The directories in which systemd looks for units. Of two files with one name, the one in the
@@ -40,7 +39,7 @@ pub(crate) fn units(root: &Path) -> BTreeMap<OsString, PathBuf> {
         let name = path.file_name()?.to_owned();
         (link_target(&path).file_name() == Some(&name)).then_some((name, path))
     });
-    files.collect_map()
+    files.collect()
 }
 
 /// Lists the drop-ins of the service `name`, whose file or copy is `unit`, in the order in which

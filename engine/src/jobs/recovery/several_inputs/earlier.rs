@@ -15,7 +15,6 @@ use super::{
     attempts::{Attempt, is_complete, recovery},
 };
 use crate::{
-    base::collections::StableSort,
     base::{ids::ClusterId, progress::Progress},
     error::Error,
     input::archive::real_path,
@@ -98,7 +97,7 @@ pub(super) fn restored_without_db(attempt: &Attempt) -> Vec<&Examined> {
 
     let mut members =
         Vec::from_iter(examined.with_input_indexes().filter(has_no_db).map(|(_, member)| member));
-    members.stable_sort_by_key(|member| {
+    members.sort_by_key(|member| {
         (
             examined.iter().filter(|it| member.facts.path.starts_with(&it.facts.path)).count(),
             Reverse((member.facts.modified, &member.facts.path)),
@@ -260,7 +259,7 @@ impl Examiner<'_> {
             !dir.file_name()
                 .is_some_and(|name| name.as_encoded_bytes().starts_with(b"etcdsnap-new"))
         });
-        dirs.stable_sort_by(|one, other| other.file_name().cmp(&one.file_name()));
+        dirs.sort_by(|one, other| other.file_name().cmp(&one.file_name()));
         dirs.extend_from_slice(&self.search.older);
         Ok(dirs)
     }

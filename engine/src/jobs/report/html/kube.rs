@@ -15,7 +15,6 @@ use super::{
     text::{count_of, grouped, revision, untrusted, untrusted_plain},
 };
 use crate::{
-    base::collections::StableSort,
     input::clock::Bounds,
     jobs::report::{History, KubeFacts},
     kubernetes::kube::certs::Certificate,
@@ -45,7 +44,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
         .iter()
         .map(|(name, by_namespace)| (name, count(by_namespace), by_namespace))
         .collect();
-    resources.stable_sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
+    resources.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
 
     let mut namespaces: BTreeMap<&str, u64> = BTreeMap::new();
     for (namespace, count) in facts.objects.values().flatten() {
@@ -56,7 +55,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
     let namespace_count =
         namespaces.keys().filter(|namespace| !namespace.is_empty()).count() as u64;
     let mut namespaces: Vec<_> = namespaces.into_iter().collect();
-    namespaces.stable_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    namespaces.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
 
     let or_one = |first: Option<u64>| first.unwrap_or(1);
     let max_per_resource = or_one(resources.first().map(|(_, count, _)| *count));
@@ -96,7 +95,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
 /// Renders the namespaces with the most objects of a resource.
 fn top_namespaces(by_namespace: &BTreeMap<String, u64>) -> Markup {
     let mut sorted: Vec<_> = by_namespace.iter().collect();
-    sorted.stable_sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+    sorted.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     html! {
         @for (index, (name, count)) in sorted.iter().take(MAX_NAMESPACES).enumerate() {
             @if index > 0 { ", " }
@@ -125,7 +124,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
         .iter()
         .map(|(name, counts)| (name.as_str(), total(counts), counts.clone()))
         .collect();
-    managers.stable_sort_by(|(a, total_a, _), (b, total_b, _)| total_b.cmp(total_a).then(a.cmp(b)));
+    managers.sort_by(|(a, total_a, _), (b, total_b, _)| total_b.cmp(total_a).then(a.cmp(b)));
     let Some(intervals) = managers.first().map(|(_, _, counts)| counts.len()) else {
         return html! {};
     };

@@ -12,7 +12,6 @@ use super::{
     treemap::{Rect, squarified},
 };
 use crate::{
-    base::collections::StableSort,
     base::text::size,
     jobs::report::{DbFacts, facts::grouping},
     keyspace::mvcc::stats::{PrefixUse, Tally},
@@ -114,7 +113,7 @@ pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
         let (label, name) = (share.name.to_owned(), share.name.to_owned());
         groups.push(Tile { label, name, kind: Kind::Overhead, weight, children: Vec::new() });
     }
-    groups.stable_sort_by_key(|tile| Reverse(tile.weight.bytes));
+    groups.sort_by_key(|tile| Reverse(tile.weight.bytes));
 
     let weights: Vec<u64> = groups.iter().map(|tile| tile.weight.bytes).collect();
     let total = weights.iter().fold(0_u64, |sum, weight| sum.saturating_add(*weight));
@@ -146,7 +145,7 @@ pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
 /// Renders the list of the largest prefixes, because not every tile has room for its label.
 fn prefix_list(prefixes: &[PrefixUse<'_>]) -> Markup {
     let mut sorted: Vec<&PrefixUse<'_>> = prefixes.iter().collect();
-    sorted.stable_sort_by_key(|prefix_use| Reverse(prefix_use.tally.bytes()));
+    sorted.sort_by_key(|prefix_use| Reverse(prefix_use.tally.bytes()));
     let max_bytes = sorted.first().map_or(1, |prefix_use| prefix_use.tally.bytes());
     html! {
         @if sorted.len() > 1 {
@@ -228,7 +227,7 @@ fn prefix_name(prefix: &[u8]) -> String {
 /// would be, returns ranges instead. `tiles` must be in key order.
 fn keep_largest(mut tiles: Vec<Tile>, (usual, max_tiles): (usize, usize)) -> Vec<Tile> {
     let mut sizes: Vec<u64> = tiles.iter().map(|tile| tile.weight.bytes).collect();
-    sizes.stable_sort_by_key(|bytes| Reverse(*bytes));
+    sizes.sort_by_key(|bytes| Reverse(*bytes));
     let greatest = sizes.first().copied().unwrap_or_default();
     let mut rest_bytes = total_bytes(&tiles);
     let mut kept = 0;
@@ -246,7 +245,7 @@ fn keep_largest(mut tiles: Vec<Tile>, (usual, max_tiles): (usize, usize)) -> Vec
     }
 
     // The sort is stable: tiles of equal size stay in key order.
-    tiles.stable_sort_by_key(|tile| Reverse(tile.weight.bytes));
+    tiles.sort_by_key(|tile| Reverse(tile.weight.bytes));
     let rest = tiles.split_off(kept.min(tiles.len()));
     if !rest.is_empty() {
         let mut weight = Weight::default();
@@ -254,7 +253,7 @@ fn keep_largest(mut tiles: Vec<Tile>, (usual, max_tiles): (usize, usize)) -> Vec
         let name = count_of(rest.len() as u64, "smaller prefix", "smaller prefixes");
         let kind = Kind::Rest(rest.len());
         tiles.push(Tile { label: String::new(), name, kind, weight, children: Vec::new() });
-        tiles.stable_sort_by_key(|tile| Reverse(tile.weight.bytes));
+        tiles.sort_by_key(|tile| Reverse(tile.weight.bytes));
     }
     tiles
 }

@@ -14,7 +14,6 @@ use memchr::memmem;
 
 use super::{Finder, Location, Place, Report, records::BATCH_SIZE, report::SearchResult};
 use crate::{
-    base::collections::CollectTree,
     base::limits::Limits,
     base::parallel,
     error::Error,
@@ -110,7 +109,7 @@ pub(super) fn search(
         (BTreeSet::new(), WalChanges::read_and_cache_extent(input, finder.progress)?);
     let segments = files.into_iter().flat_map(|files| &files.segments);
     let segment_numbers: BTreeMap<&PathBuf, u32> =
-        segments.map(|(_, path)| path).zip(0..).collect_map();
+        segments.map(|(_, path)| path).zip(0..).collect();
     for path in paths.iter().filter(|path| seen.insert(*path)) {
         match input.open_member_file(path, finder.options.reading.access) {
             Ok(source) => {

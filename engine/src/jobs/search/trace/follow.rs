@@ -7,7 +7,6 @@ use std::{
 
 use super::{Backup, Onset, Shelf, Trace, Traced, Version, lineage::Lineages};
 use crate::{
-    base::collections::CollectTree,
     base::os::{FlattenedError, SystemFault},
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
@@ -77,7 +76,7 @@ impl<V> BackupState<V> {
     /// Creates a state without keys, with the members that the db of `input` lists.
     pub fn of(input: &Input, revision: i64) -> Result<Self, Error> {
         let members = members(&Store::new(input.db()?))?;
-        let members = members.records.iter().map(|member| member.id).collect_set();
+        let members = members.records.iter().map(|member| member.id).collect::<BTreeSet<_>>();
         Ok(Self { input: Some(Input(input.0.clone())), ..Self::new(revision, members) })
     }
 }
@@ -104,7 +103,7 @@ pub(super) fn follow<V: Content, T>(
         progress,
         read: &read,
         describe,
-        members: shelf.members.iter().cloned().enumerate().collect_map(),
+        members: shelf.members.iter().cloned().enumerate().collect(),
         gaps: BTreeMap::new(),
         strays: BTreeMap::new(),
     };

@@ -12,7 +12,6 @@ use super::{
     records::{BackupKeys, ChosenKeys, KeyReader},
 };
 use crate::{
-    base::collections::CollectTree,
     base::{ids::MemberId, progress::Progress},
     input::member::{BackupFacts, SeriesGrouping, group_into_series},
     input::shelf::{GeneratedName, mask_varying_parts},
@@ -139,7 +138,7 @@ fn sample_hashes(shelf: &Shelf, backup: usize, progress: &dyn Progress) -> Optio
         let (revision, record) = seen.writes.last()?;
         Some(hash((&key.0, revision, &record.as_ref()?.value)))
     });
-    Some(hashes.collect_set())
+    Some(hashes.collect::<BTreeSet<_>>())
 }
 
 /// Chooses the keys with the lowest hashes, so that similar backups choose the same ones.

@@ -1,11 +1,14 @@
 //! Reads some keys of one backup: through the index of a compressed snapshot, or else from all its
 //! records.
 
-use std::{collections::BTreeMap, ops::Range, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    path::Path,
+};
 
 use super::follow::{BackupState, Content, KeyWrites};
 use crate::{
-    base::collections::CollectTree,
     base::progress::Progress,
     error::Error,
     formats::pb::wire::KeyValueRef,
@@ -94,8 +97,10 @@ impl KeyReader<'_> {
         let chosen = (self.choose)(&BackupKeys { sorted: &sorted, fetch: &fetch }).ok()?;
         let records = fetch(&Vec::from_iter(chosen.iter().map(|(key, _)| *key))).ok()?;
 
-        let mut state =
-            BackupState::new(facts.revision, facts.members.iter().copied().collect_set());
+        let mut state = BackupState::new(
+            facts.revision,
+            facts.members.iter().copied().collect::<BTreeSet<_>>(),
+        );
         for ((key, object), record) in chosen.into_iter().zip(records) {
             let writes = vec![(record.mod_revision, Some(record))];
             state.keys.insert(key.into(), KeyWrites { object, writes });

@@ -23,7 +23,6 @@ use super::{
     shared::{Archiver, FailureReporter},
 };
 use crate::{
-    base::collections::StableSort,
     base::progress::Progress as _,
     error::Error,
     input::continuous::{
@@ -268,7 +267,7 @@ impl Tidier {
                 covered.extend(parts.into_iter().map(|part| part.path));
             }
         }
-        covered.stable_sort();
+        covered.sort();
         archiver.remove(&covered, Removal::Merged)?;
         Ok(groups.last().map_or(from, |merge| merge.whole.end.index))
     }

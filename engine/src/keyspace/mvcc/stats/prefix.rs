@@ -3,7 +3,6 @@
 use hashbrown::HashMap;
 
 use super::{PrefixUse, Tally};
-use crate::base::collections::StableSort;
 use crate::keyspace::mvcc::has_prefix;
 
 /// How keys are grouped.
@@ -169,7 +168,7 @@ impl<'a> Prefixes<'a> {
                 Some(PrefixUse { prefix, tally: *sums.get(number as usize)? })
             })
             .collect();
-        prefixes.stable_sort_by_key(|prefix| prefix.prefix);
+        prefixes.sort_by_key(|prefix| prefix.prefix);
         (prefixes, self.depth)
     }
 }

@@ -8,8 +8,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use crate::base::collections::{CollectTree, StableSort};
-
 /// Maximum number of non-empty stretches while records are read.
 const MAX_STRETCHES: usize = 4096;
 /// Maximum number of breaks in a timeline.
@@ -173,7 +171,7 @@ impl History {
 /// Chooses the stretches at which parts start: those after the longest gaps. A gap becomes a break
 /// only if the axis is too long and the gap is at least a quarter of it.
 fn part_starts(written: &[i64], most: u64) -> BTreeSet<i64> {
-    let mut starts: BTreeSet<i64> = written.first().copied().into_iter().collect_set();
+    let mut starts: BTreeSet<i64> = written.first().copied().into_iter().collect();
     let ends = written.first().zip(written.last());
     let mut length = ends.map_or(0, |(first, last)| last.abs_diff(*first).saturating_add(1));
 
@@ -182,7 +180,7 @@ fn part_starts(written: &[i64], most: u64) -> BTreeSet<i64> {
         _ => None,
     };
     let mut gaps: Vec<(u64, i64)> = written.windows(2).filter_map(gap).collect();
-    gaps.stable_sort_by_key(|(gap_len, after)| (Reverse(*gap_len), *after));
+    gaps.sort_by_key(|(gap_len, after)| (Reverse(*gap_len), *after));
 
     for (gap_len, after) in gaps.into_iter().take(MAX_BREAKS) {
         if length <= most || gap_len < length / 4 {

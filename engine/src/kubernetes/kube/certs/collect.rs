@@ -9,7 +9,6 @@ use super::{
     signers::Signers,
     uses::Uses,
 };
-use crate::base::collections::StableSort;
 use crate::kubernetes::kube::Object;
 
 /// Maximum length of a name in a place, in characters. Hostile objects have long names, and many
@@ -76,7 +75,7 @@ impl Certificates {
                 _ => Validity::Valid,
             };
         }
-        found.stable_sort_by_key(|certificate| certificate.expires);
+        found.sort_by_key(|certificate| certificate.expires);
         found
     }
 }

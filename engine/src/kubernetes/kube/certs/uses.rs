@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{Certificate, collect::object_name};
-use crate::base::collections::CollectTree;
 use crate::kubernetes::kube::Object;
 
 /// The users of Secrets, and the callers of services.
@@ -91,8 +90,8 @@ impl Uses {
         // A Secret can have the certificate in many fields, and the certificate a name several
         // times.
         let secrets = certificate.places.iter().filter_map(|place| place.split(' ').next());
-        let secrets: BTreeSet<&str> = secrets.collect_set();
-        let names: BTreeSet<&String> = certificate.names.iter().collect_set();
+        let secrets: BTreeSet<&str> = secrets.collect();
+        let names: BTreeSet<&String> = certificate.names.iter().collect();
         let by_secret = secrets.into_iter().filter_map(|secret| self.secrets.get(secret));
         let by_name = names.into_iter().filter_map(|name| self.services.get(name));
         let mut found: Vec<String> = by_secret.chain(by_name).flatten().cloned().collect();

@@ -14,7 +14,6 @@ use super::{
     owner::{Budget, owned_fields, owns_change},
     shown::Shown,
 };
-use crate::base::collections::StableSort;
 
 /// Managers that the API server makes up, for fields whose writer it does not know or has
 /// forgotten.
@@ -89,7 +88,7 @@ pub fn authors(before: Option<&Value>, after: &Value) -> Vec<Author> {
     // time.
     let earlier_clients: HashSet<_> = earlier.iter().map(Author::identity).collect();
     later.retain(|author| !author.time.is_empty() || !earlier_clients.contains(&author.identity()));
-    later.stable_sort_by(|one, other| one.time.cmp(&other.time));
+    later.sort_by(|one, other| one.time.cmp(&other.time));
 
     let newest = earlier.iter().map(|author| &author.time).max();
     let (Some(before), Some(newest), true) = (before, newest, later.is_empty()) else {
@@ -132,7 +131,7 @@ pub fn owned(object: &Value, shown: Shown, is_secret: bool) -> Vec<Owned> {
 
     let mut by_client: Vec<Owned> = managed_entries(object).iter().map(to_owned_fields).collect();
     by_client.retain(|owned| owned.author.is_client() && !owned.fields.is_empty());
-    by_client.stable_sort_by(|one, other| other.author.time.cmp(&one.author.time));
+    by_client.sort_by(|one, other| other.author.time.cmp(&one.author.time));
     by_client
 }
 

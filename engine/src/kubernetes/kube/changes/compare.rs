@@ -9,7 +9,6 @@ use super::{
     path::{push_field, push_item, push_subscript},
     shown::{Shown, is_hidden, placeholder},
 };
-use crate::base::collections::CollectTree;
 
 /// Fields that identify the items of a list in Kubernetes, in order of preference.
 const ITEM_KEYS: [&str; 9] =
@@ -128,7 +127,7 @@ impl Comparison {
     }
 
     fn compare_fields(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
-        let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect_set();
+        let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
         for name in names {
             self.compare_child(|path| push_field(path, name), before.get(name), after.get(name));
         }

@@ -1,9 +1,10 @@
 //! Aggregated ClusterRoles, which combine the rules of others.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::{Rule, policy::Role, rule::string_list};
-use crate::base::collections::CollectTree;
 
 /// An `aggregationRule`: selectors for the roles whose rules this role combines. The controller
 /// manager stores the combined rules, and an API server only uses those.
@@ -34,8 +35,8 @@ impl Aggregation {
         });
         let key = |rule: &Rule| serde_json::to_string(rule).unwrap_or_default();
         let expected: std::collections::BTreeSet<_> =
-            sources.flat_map(|(_, source)| &source.rules).map(key).collect_set();
-        expected == role.rules.iter().map(key).collect_set()
+            sources.flat_map(|(_, source)| &source.rules).map(key).collect::<BTreeSet<_>>();
+        expected == role.rules.iter().map(key).collect::<BTreeSet<_>>()
     }
 }
 

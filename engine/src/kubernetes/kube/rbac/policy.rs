@@ -6,7 +6,6 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{Request, Rule, User, aggregate::Aggregation, rule::Verdict};
-use crate::base::collections::CollectTree;
 use crate::kubernetes::kube::Object;
 
 /// The group whose members may do everything, regardless of roles.
@@ -144,7 +143,7 @@ impl Policy {
         let roles: BTreeMap<_, _> = granted
             .filter_map(|(namespace, binding)| self.role(namespace, &binding.role))
             .map(|role| (std::ptr::from_ref(role), role))
-            .collect_map();
+            .collect();
         roles.into_values().flat_map(|role| &role.rules)
     }
 

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::{EnvFile, Error, Kind, Service, syntax::quoted, variable_name};
 use crate::{
-    base::collections::StableSort,
     kubernetes::manifest::{Change, copy::yaml_scalar},
     kubernetes::yaml,
 };
@@ -98,7 +97,7 @@ impl Service {
 
         // Edits are applied from the end, so that the other ranges stay valid. Of two additions at
         // one place, the later goes in first.
-        edits.stable_sort_by_key(|(_, place, _)| place.start);
+        edits.sort_by_key(|(_, place, _)| place.start);
         let mut copies = Vec::new();
         for (index, file) in self.files.iter().enumerate() {
             let file_edits = Vec::from_iter(edits.iter().rev().filter(|edit| edit.0 == index));

@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, slice};
 
 use super::{Layout, Query, Run, Store};
 use crate::{
-    base::collections::CollectTree,
     error::{Cause, Error, Hint},
     jobs::{
         kubernetes::{kube_read::Stored, kube_wanted::names},
@@ -41,7 +40,7 @@ impl Query<'_> {
         };
         let past = WalHistory::read(input, space, &is_wanted, self.progress)?;
         let stored = view.all_keys().iter().copied().filter(|key| is_wanted(key));
-        let keys: BTreeSet<&[u8]> = past.keys().chain(stored).collect_set();
+        let keys: BTreeSet<&[u8]> = past.keys().chain(stored).collect();
         let keys = Vec::from_iter(
             keys.into_iter().filter_map(|key| Some((key, layout.prefixes.parse(key)?))),
         );

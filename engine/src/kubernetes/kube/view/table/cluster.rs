@@ -13,7 +13,6 @@ use super::{
     labels::{join_first, or_none},
     name,
 };
-use crate::base::collections::CollectTree;
 use crate::kubernetes::kube::with_group;
 
 pub(super) const KINDS: &[Kind] = &[
@@ -155,7 +154,7 @@ fn node_roles(o: &Value) -> String {
             None => None,
         })
         .filter(|role| !role.is_empty())
-        .collect_set();
+        .collect::<BTreeSet<_>>();
     or_none(roles.into_iter().collect::<Vec<_>>().join(","))
 }
 

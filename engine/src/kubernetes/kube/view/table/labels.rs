@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::super::lookup::{Lookup, joined};
-use crate::base::collections::StableSort;
 
 /// Formats the labels at `path`, sorted by name, or returns `<none>`.
 pub(super) fn labels(object: &Value, path: &str) -> String {
@@ -29,14 +28,14 @@ pub(super) fn requirements(selector: &Value) -> String {
             "DoesNotExist" => format!("!{key}"),
             operator => {
                 let mut values: Vec<_> = expression.items("values").to_vec();
-                values.stable_sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+                values.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
                 format!("{key} {} ({})", operator.to_lowercase(), joined(&values))
             }
         };
         by_label.push((key, text));
     }
 
-    by_label.stable_sort_by_key(|(key, _)| *key);
+    by_label.sort_by_key(|(key, _)| *key);
     by_label.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(",")
 }
 

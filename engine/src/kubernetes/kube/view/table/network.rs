@@ -10,7 +10,6 @@ use super::{
     labels::{join_first, labels, or_none, selector},
     name,
 };
-use crate::base::collections::CollectTree;
 
 /// The number of addresses, ports or hosts that a cell lists. Further ones are only counted.
 const MAX_LISTED: usize = 3;
@@ -95,7 +94,7 @@ fn load_balancer_addresses(o: &Value) -> String {
             }
         })
         .filter(|address| !address.is_empty())
-        .collect_set();
+        .collect::<BTreeSet<_>>();
     addresses.into_iter().collect::<Vec<_>>().join(",")
 }
 

@@ -4,11 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{AdviceContext, member_ids};
 use crate::{
-    base::{
-        collections::{CollectTree, StableSort, set_of},
-        finding::joined_with_and,
-        ids::MemberId,
-    },
+    base::{finding::joined_with_and, ids::MemberId},
     keyspace::schema::members::Member,
     recovery::{
         diagnose::cluster::{
@@ -205,7 +201,7 @@ impl MemberRoster {
 
     pub(super) fn sorted_by_name(&self, ids: impl IntoIterator<Item = MemberId>) -> Vec<MemberId> {
         let mut ids: Vec<MemberId> = ids.into_iter().collect();
-        ids.stable_sort_by_key(|id| (self.display_name(*id), *id));
+        ids.sort_by_key(|id| (self.display_name(*id), *id));
         ids
     }
 
@@ -297,14 +293,16 @@ fn without_superseded_members(
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {
     let membership = context.membership();
-    let current_ids =
-        set_of(membership.voters.iter().chain(&membership.learners).map(|id| MemberId(*id)));
-    let current_names = set_of(current_ids.iter().filter_map(|id| Some(&members.get(id)?.name)));
+    let current_ids = BTreeSet::from_iter(
+        membership.voters.iter().chain(&membership.learners).map(|id| MemberId(*id)),
+    );
+    let current_names =
+        BTreeSet::from_iter(current_ids.iter().filter_map(|id| Some(&members.get(id)?.name)));
 
     let kept = members
         .values()
         .filter(|member| current_ids.contains(&member.id) || !current_names.contains(&member.name));
-    kept.map(|member| (member.id, member.clone())).collect_map()
+    kept.map(|member| (member.id, member.clone())).collect()
 }
 
 /// Returns the length in bytes of `urls` as one argument, in which each has a prefix of

@@ -4,7 +4,6 @@ use std::{cmp::Reverse, path::Path};
 
 use super::best_state::RecoveryRule;
 use crate::{
-    base::collections::StableSort,
     base::finding::{Code, Finding, Severity},
     formats::wal::Log,
     input::clock::Clock,
@@ -452,7 +451,7 @@ fn find_restored_backup<'f, 'i>(
     wal: &Log<'_>,
 ) -> Result<Option<RestoredBackup<'f, 'i>>, mvcc::Error> {
     let mut backups = Vec::from_iter(inputs.usable_backups());
-    backups.stable_sort_by_key(|backup| &backup.facts.path);
+    backups.sort_by_key(|backup| &backup.facts.path);
     for backup in backups {
         if let Some(origin) = backup.opened.restore_proven_by(wal, inputs.progress)? {
             return Ok(Some(Ok((backup, origin))));
@@ -479,7 +478,7 @@ fn distinct_backups_newest_first<'f, 'i>(
     inputs: &'f RecoveryInputs<'i>,
 ) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
     let mut backups = Vec::from_iter(inputs.usable_backups());
-    backups.stable_sort_by_key(|backup| {
+    backups.sort_by_key(|backup| {
         let consistent_index = backup.facts.recoverable_state().map(|state| state.consistent_index);
         (Reverse(consistent_index), &backup.facts.path)
     });

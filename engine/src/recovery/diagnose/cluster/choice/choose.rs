@@ -13,7 +13,6 @@ use super::{
     rules::{AmbiguousRestore, RecoveryProposalSearch},
 };
 use crate::{
-    base::collections::StableSort,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::{
         baseline::{Baseline, LogOverlap},
@@ -186,7 +185,7 @@ fn shortlist_newest_first<'p>(
         .enumerate()
         .map(|(position, proposal)| ShortlistEntry { position, proposal })
         .collect();
-    newest_first.stable_sort_by_key(|entry| {
+    newest_first.sort_by_key(|entry| {
         let candidate = &entry.proposal.candidate;
         // Two backups of etcd 3.4 that differ only in leases have the same index.
         let last_bolt_transaction =
@@ -330,7 +329,7 @@ impl RecoveryDecision {
             .iter()
             .filter_map(|entry| describe_choice(inputs, entry.proposal, shortlist))
             .collect();
-        self.recoveries_to_choose_from.stable_sort_by_key(|choice| choice.input_with_last_entry);
+        self.recoveries_to_choose_from.sort_by_key(|choice| choice.input_with_last_entry);
 
         if !is_contradictory {
             self.split_diverged_histories(inputs);

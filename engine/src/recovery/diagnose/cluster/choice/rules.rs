@@ -9,7 +9,6 @@ use super::{
     proposal::{RecoveryProposal, StateRecency},
 };
 use crate::{
-    base::collections::StableSort,
     input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::comparison::{
         baseline::Baseline,
@@ -137,7 +136,7 @@ impl<'p> RecoveryProposalSearch<'p> {
             let is_about_input_itself = loss_check.origin == ReportedFileOrigin::InputItself;
             has_unrecovered_entries && !loss_check.has_diverged() && is_about_input_itself
         }));
-        later_wals.stable_sort_by_key(|&wal| {
+        later_wals.sort_by_key(|&wal| {
             let last_index = wal.entries.map(|(_, last_index)| last_index);
             (Reverse(wal.shares_raft_log()), Reverse(last_index), &wal.path, wal.input_index)
         });
@@ -212,7 +211,7 @@ fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut usable = Vec::from_iter(
         inputs.all_opened().filter(|input| input.facts.recoverable_state().is_some()),
     );
-    usable.stable_sort_by_key(|input| {
+    usable.sort_by_key(|input| {
         let recency = input.facts.recoverable_state().map(|state| StateRecency {
             revision: state.revision,
             applied_index: state.consistent_index,
@@ -295,7 +294,7 @@ fn restored_wals_without_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
         begins_with_restore && (input.facts.has_lost_db() || is_wal_given_with_backup)
     }));
 
-    wal_inputs.stable_sort_by_key(|input| {
+    wal_inputs.sort_by_key(|input| {
         let last_entry = input.facts.log.as_ref().map(LogFacts::last);
         (Reverse(last_entry), &input.facts.path, input.index)
     });
@@ -327,7 +326,7 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
     let mut merged_proposals = merge_damaged_inputs(inputs, suspected_inputs)?;
     let complete_then_newest_first =
         |merged: &RecoveryProposal| (merged.has_missing_data(), Reverse(merged.recency(inputs)));
-    merged_proposals.stable_sort_by_key(complete_then_newest_first);
+    merged_proposals.sort_by_key(complete_then_newest_first);
 
     for merged in merged_proposals {
         if search.has_found_lossless_state() || !improves_on_earlier_proposals(search, &merged) {

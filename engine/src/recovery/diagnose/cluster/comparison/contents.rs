@@ -8,7 +8,6 @@ use std::{
 
 use crate::recovery::diagnose::{Difference, compare, records};
 use crate::{
-    base::collections::StableSort,
     base::progress::Progress,
     formats::{bolt::Bucket, pb::requestpb::KeyWrite, wal::Log},
     input::member::Opened,
@@ -190,7 +189,7 @@ impl Contents {
         }
 
         let mut groups = Vec::from_iter(groups.iter().map(EqualDataGroup::input_indexes));
-        groups.stable_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
+        groups.sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
         Ok(Self { groups, differences, ..Self::default() })
     }
 
@@ -276,7 +275,7 @@ impl Contents {
 /// revisions.
 pub(super) fn newest_first<'s, 'a>(inputs: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
     let mut sorted = Vec::from_iter(inputs);
-    sorted.stable_sort_by_key(|content| (Reverse(content.space.current_revision()), content.input));
+    sorted.sort_by_key(|content| (Reverse(content.space.current_revision()), content.input));
     sorted
 }
 

@@ -14,7 +14,6 @@ use super::{
     replay_check::{DbAtFault, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
 };
 use crate::{
-    base::collections::StableSort,
     base::finding::{self, Code, Finding, Place},
     recovery::diagnose::{AgainstError, Verdict, Way},
     recovery::input_index::{InputIndex, PerInput},
@@ -80,7 +79,7 @@ fn checkable_inputs(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     }));
 
     // Among equals, a backup comes first, because it has a checksum.
-    checkable.stable_sort_by_key(|input| {
+    checkable.sort_by_key(|input| {
         let applied_index = input.facts.recoverable_state().map(|state| state.consistent_index);
         let is_data_dir = input.facts.is_data_dir();
         (applied_index, is_data_dir, &input.facts.path, input.index)

@@ -20,7 +20,6 @@ use super::{
     survey::Survey,
 };
 use crate::{
-    base::collections::{CollectTree, StableSort},
     base::ids::MemberId,
     keyspace::mvcc,
     recovery::diagnose::{AgainstError, Difference},
@@ -91,8 +90,9 @@ impl DataDivergence {
         let voters =
             survey.quorum().into_iter().flat_map(|quorum| quorum.conf.voter_ids()).collect();
         let data_dirs = facts.with_input_indexes().filter(|(_, input)| input.is_data_dir());
-        let member_by_input =
-            data_dirs.filter_map(|(input, dir)| Some((input, dir.member?))).collect_map();
+        let member_by_input = data_dirs
+            .filter_map(|(input, dir)| Some((input, dir.member?)))
+            .collect::<BTreeMap<_, _>>();
 
         let log_of = |input| facts.for_input(input)?.log.as_ref();
         let shares_wal = data_groups.differences.iter().all(|pair| {
@@ -129,7 +129,7 @@ impl DataDivergence {
             return Ok(());
         }
 
-        snapshots.stable_sort_by_key(|snapshot| {
+        snapshots.sort_by_key(|snapshot| {
             (Reverse(snapshot.state.consistent_index), snapshot.content.input)
         });
         let do_dirs_name_voters = has_dirs && !self.voters.is_empty();
@@ -261,7 +261,9 @@ impl DataDivergence {
 
     /// The indexes of all inputs that were sorted into a group of equal data, ascending.
     pub fn compared_inputs(&self) -> Vec<InputIndex> {
-        Vec::from_iter(self.inputs_grouped_by_data.groups.iter().flatten().copied().collect_set())
+        Vec::from_iter(
+            self.inputs_grouped_by_data.groups.iter().flatten().copied().collect::<BTreeSet<_>>(),
+        )
     }
 
     /// Whether a snapshot file (a backup, as from `etcdctl snapshot save`) is among the inputs that
@@ -515,7 +517,7 @@ fn infer_raft_position(
     PositionInRaftLog {
         index: applied_index,
         term: state.term.filter(|term| *term > 0),
-        members: state.members.iter().map(|member| member.id).collect_set(),
+        members: state.members.iter().map(|member| member.id).collect(),
         min_revision_at_log_start,
         looks_rewritten_by_etcdsnap: has_no_free_page(inputs, content.input),
     }

@@ -6,10 +6,7 @@
 use std::cmp::Reverse;
 
 use super::{baseline::Baseline, facts::Facts, history::relate, pair::Pair, survey::Survey};
-use crate::{
-    base::collections::StableSort,
-    recovery::input_index::{InputIndex, PerInput},
-};
+use crate::recovery::input_index::{InputIndex, PerInput};
 
 impl Survey {
     /// Finds ways to recover more than the `baseline` holds, by replaying one member's WAL on the
@@ -46,7 +43,7 @@ impl Survey {
             }
         }
 
-        ranked_inputs.stable_sort_by_key(|&(rank, input)| (Reverse(rank), input));
+        ranked_inputs.sort_by_key(|&(rank, input)| (Reverse(rank), input));
         ranked_inputs.into_iter().map(|(_, input)| input).collect()
     }
 }
@@ -114,7 +111,7 @@ fn pair_with_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> {
         }
     }
     let best_start_first = |base: &ReplayBase| (Reverse(base.start), base.db_input);
-    bases.stable_sort_by_key(best_start_first);
+    bases.sort_by_key(best_start_first);
 
     let to_pair = |base: &ReplayBase| Pair {
         wal_input,

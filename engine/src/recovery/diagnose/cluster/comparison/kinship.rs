@@ -10,7 +10,7 @@ use super::{
     survey::{HistorySplit, Kinship},
 };
 use crate::{
-    base::{collections::StableSort, ids::ClusterId},
+    base::ids::ClusterId,
     recovery::input_index::{InputIndex, PerInput},
 };
 
@@ -51,7 +51,7 @@ pub(super) fn find_kinship(facts: &[Facts], contents: &Contents) -> Kinship {
 
     // Keep the order of the paths.
     let mut clusters = Vec::from_iter(inputs_by_cluster);
-    clusters.stable_sort_by(|(_, inputs_a), (_, inputs_b)| inputs_a.cmp(inputs_b));
+    clusters.sort_by(|(_, inputs_a), (_, inputs_b)| inputs_a.cmp(inputs_b));
     Kinship::Clusters(clusters)
 }
 
@@ -99,7 +99,7 @@ fn add_compatible_inputs(facts: &[Facts], contents: &Contents, histories: &mut [
                 && find_split_from_group(facts, contents, history, input).is_none()
         });
         history.extend(additions);
-        history.stable_sort();
+        history.sort();
     }
 }
 

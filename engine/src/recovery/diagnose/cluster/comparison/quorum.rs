@@ -9,7 +9,7 @@ use super::{
     log_facts::LastChange,
     survey::{Quorum, Standing},
 };
-use crate::base::{collections::StableSort, ids::MemberId};
+use crate::base::ids::MemberId;
 
 /// Works out which voters are available, and what their logs guarantee. The membership is that of
 /// `newest_log`, which belongs to `newest_input`. The unreliable dirs must already be marked in
@@ -117,7 +117,7 @@ impl<'a> DirsWithCompleteWal<'a> {
         };
         let mut last_indexes: Vec<u64> = conf.voter_ids().filter_map(last_index_of_voter).collect();
 
-        last_indexes.stable_sort_by_key(|index| Reverse(*index));
+        last_indexes.sort_by_key(|index| Reverse(*index));
         last_indexes.get(conf.majority().saturating_sub(1)).copied()
     }
 }

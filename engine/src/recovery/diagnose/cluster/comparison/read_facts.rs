@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::facts::{Conf, LogFacts, Position, StateFacts};
 use crate::{
-    base::collections::CollectTree,
     base::finding::Code,
     base::ids::MemberId,
     formats::bolt,
@@ -236,5 +235,5 @@ fn names_assigned_by_restore(opened: &Opened) -> BTreeMap<MemberId, String> {
         Some((MemberId(change.node_id()), name.to_owned()))
     });
 
-    names_by_id.collect_map()
+    names_by_id.collect()
 }

@@ -2,7 +2,6 @@
 
 use super::inputs::RecoveryInputs;
 use crate::{
-    base::collections::StableSort,
     formats::bolt::Db,
     formats::pb::{entry::Decoded, requestpb::KeyWrite, wire::EntryRef},
     formats::wal::Log,
@@ -70,7 +69,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
         target_db: &DbAtRaftIndex<'_>,
     ) -> Option<Self> {
         let mut inputs_by_path = Vec::from_iter(inputs.all_opened());
-        inputs_by_path.stable_sort_by_key(|input| &input.facts.path);
+        inputs_by_path.sort_by_key(|input| &input.facts.path);
 
         let has_replayed_wal = target_input.wal_replay().is_some();
         let fits_term_of_db = |wal_entries: &Self| {

@@ -1,13 +1,15 @@
 //! Finds the data dirs that must not count towards a quorum, because their WAL may lack entries
 //! that the member had.
 
+use std::collections::BTreeSet;
+
 use super::{
     facts::{BOOTSTRAP_TERM, Conf, Facts, LogFacts, Position},
     log_facts::{Proposer, RaftVote},
     survey::{DistrustReason, ProvenCommit, Standing},
 };
 use crate::{
-    base::{collections::CollectTree, ids::MemberId},
+    base::ids::MemberId,
     recovery::input_index::{InputIndex, PerInput},
 };
 
@@ -136,7 +138,7 @@ fn has_caught_up_with_quorum(facts: &[Facts], member: MemberId, member_wal: &Log
         .filter(|dir| dir.wal_facts().is_some() && dir.is_wal_intact())
         .filter_map(|dir| dir.member)
         .filter(|&other| other != member && member_wal.conf.has_voter(other))
-        .collect_set();
+        .collect::<BTreeSet<_>>();
     let others_form_quorum = other_intact_voters.len() >= member_wal.conf.majority();
 
     let commit_index =
@@ -178,7 +180,7 @@ fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize 
     let voter_dirs = facts.iter().filter(|dir| dir.is_voter_in(conf));
     let dirs_with_vote =
         voter_dirs.filter(|dir| dir.log.as_ref().is_some_and(|log| log.has_vote(vote)));
-    dirs_with_vote.filter_map(|dir| dir.member).collect_set().len()
+    dirs_with_vote.filter_map(|dir| dir.member).collect::<BTreeSet<_>>().len()
 }
 
 /// Marks the voters that lack committed entries, if the other voters are too few to have committed

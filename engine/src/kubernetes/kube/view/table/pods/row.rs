@@ -8,7 +8,6 @@ use super::{
     Pod,
     fields::{ContainerStatus, Termination},
 };
-use crate::base::collections::CollectTree;
 
 const NONE: &str = "<none>";
 
@@ -79,7 +78,7 @@ impl<'a> Pod<'a> {
             .iter()
             .rev()
             .map(|condition| (condition.kind, condition.status))
-            .collect_map();
+            .collect();
         let open =
             self.readiness_gates.iter().filter(|gate| conditions.get(*gate) == Some(&"True"));
         fraction(open.count(), self.readiness_gates.len())
@@ -149,7 +148,7 @@ impl<'a> ContainerSummary<'a> {
     /// one.
     fn add_init_containers(&mut self, pod: &Pod<'a>, sidecar_restarts: &mut Restarts) -> bool {
         let sidecars: BTreeMap<&str, bool> =
-            pod.init_containers.iter().map(|init| (init.name, init.is_sidecar)).collect_map();
+            pod.init_containers.iter().map(|init| (init.name, init.is_sidecar)).collect();
         for (index, container) in pod.init_statuses.iter().enumerate() {
             let is_sidecar = sidecars.get(container.name).is_some_and(|is_sidecar| *is_sidecar);
             self.restarts.add(container);
