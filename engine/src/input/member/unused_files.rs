@@ -77,7 +77,7 @@ impl Opened {
         let is_extra = |path: &Path| path != self.paths.db && !self.is_unfinished_download(path);
         Inventory::new(&self.unpack_settings, progress)
             .only(&is_extra)
-            .list_files_unused_by_etcd(files, self.root_dir())
+            .list_extra_files(files, self.root_dir())
     }
 
     /// Whether `path` is an incomplete download of a leader's db. It does not matter, because the

@@ -14,7 +14,7 @@ use std::{
 use bytemuck::{must_cast as cast, must_cast_ref as cast_ref};
 
 use super::{
-    BYTE_SWAP, Quarter, avx2,
+    BYTE_SWAP, Quarter,
     lanes::{kernels, unrolled},
 };
 use crate::base::sha256::{BLOCK_BYTES, Block, SPAN_BLOCKS, Span, State, constants::ROUND};

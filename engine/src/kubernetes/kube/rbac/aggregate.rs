@@ -34,7 +34,7 @@ impl Aggregation {
             self.selectors.iter().any(|selector| selects(selector, &source.labels))
         });
         let key = |rule: &Rule| serde_json::to_string(rule).unwrap_or_default();
-        let expected: std::collections::BTreeSet<_> =
+        let expected =
             sources.flat_map(|(_, source)| &source.rules).map(key).collect::<BTreeSet<_>>();
         expected == role.rules.iter().map(key).collect::<BTreeSet<_>>()
     }

@@ -218,7 +218,7 @@ impl InputExaminer<'_> {
             modified: member_files.and_then(last_modified_seconds),
             ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
-        if let Some(files) = files_blocking_start(opened, &facts) {
+        if let Some(files) = files_to_move(opened, &facts) {
             facts.mark_startable(files);
         }
 
@@ -373,7 +373,7 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 
 /// Returns the files to move away before etcd starts on this input, or `None` if no server can
 /// start on it with all of its data.
-fn files_blocking_start(opened: &Opened, facts: &Facts) -> Option<Vec<PathBuf>> {
+fn files_to_move(opened: &Opened, facts: &Facts) -> Option<Vec<PathBuf>> {
     let has_all_data = facts.verdict()? <= Verdict::Recoverable;
     if !has_all_data || has_renamed_dir(opened) {
         return None;
