@@ -8,7 +8,7 @@
 //! one kind, and `apply_wal` replays a WAL for them. `unapplied` names the parts of a path that the
 //! state may lack.
 //!
-//! [`open`] finds the files, maps or reads them, and uses the db that a leader sent if a server
+//! [`open()`] finds the files, maps or reads them, and uses the db that a leader sent if a server
 //! would. It then checks the pages and applies the log. If the db is missing or damaged and the log
 //! has all entries since the first, the state is created from the log alone, as a server does if it
 //! has no db.

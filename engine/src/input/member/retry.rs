@@ -26,7 +26,7 @@ pub(crate) fn retry_while_files_change<T>(mut attempt: impl FnMut(bool) -> Optio
 /// [`Opened`] or your own type that wraps it.
 ///
 /// # Errors
-/// Those of [`open`], and [`Error::Moved`] if the files changed every time. Errors of `query`
+/// Those of [`open()`], and [`Error::Moved`] if the files changed every time. Errors of `query`
 /// are part of its result.
 pub fn with<Input: From<Opened> + AsRef<Opened>, T>(
     path: &Path,

@@ -2,6 +2,7 @@
 //!
 //! Field numbers are those of etcd's `raft_internal.proto` and `rpc.proto`, as in `formats::pb`.
 
+#[cfg(feature = "search")]
 use std::collections::BTreeSet;
 
 use super::{Branch, WriteKind};

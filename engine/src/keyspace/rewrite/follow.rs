@@ -1,7 +1,7 @@
 //! Verifies a new database while it is being written. A [`Follower`] reads the pages in the order
 //! of the file, and at the end knows whether the database is sound and what it contains.
 //!
-//! [`bolt::write`](crate::bolt::write) writes children before their parents, one tree after the
+//! [`bolt::write`] writes children before their parents, one tree after the
 //! other, and the root bucket last. So each page can be verified when it arrives: the children of a
 //! branch must be the oldest pages of a level that have no parent yet. At the end, only the root
 //! page remains. Only pages without a parent are kept in memory.

@@ -32,7 +32,7 @@
 //! the pointer. Text from the files is untrusted and escaped twice: control characters and
 //! invisible characters become visible, and maud escapes the result for HTML.
 //!
-//! Start reading at [`page`]. `section` renders the part of one input, `several` the page of
+//! Start reading at [`page()`]. `section` renders the part of one input, `several` the page of
 //! several inputs.
 
 mod checks;
