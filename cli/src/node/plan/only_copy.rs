@@ -4,7 +4,7 @@
 //! deleted db when etcd exits, and a WAL that has been purged cannot rebuild it. Other members do
 //! not count as copies: their dbs may be deleted too, and they may be stopping at the same time.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdsnap_engine::internal::{node::Action, shell};
 
@@ -58,7 +58,7 @@ impl Observation {
     /// Returns the path of the snapshot that `doctor` advises, or has found.
     pub(super) fn rescue_snapshot(&self) -> PathBuf {
         match &self.rescue.place {
-            Some(place) if place.dir != *"." => place.dir.join(RESCUED_SNAPSHOT),
+            Some(place) if place.dir != Path::new(".") => place.dir.join(RESCUED_SNAPSHOT),
             _ => RESCUED_SNAPSHOT.into(),
         }
     }
