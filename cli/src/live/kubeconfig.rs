@@ -58,3 +58,35 @@ impl Credential {
         outdated(&Certificate::from_der(self.0.cert.first()?)?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// The key is the example in section 10.3 of RFC 8410.
+    const PEM: &str = "-----BEGIN CERTIFICATE-----\nAQID\n-----END CERTIFICATE-----
+-----BEGIN PRIVATE KEY-----
+MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC
+-----END PRIVATE KEY-----
+";
+    const KUBECONFIG: &str = "users:\n- user:\n    client-certificate: pem\n    client-key: pem\n";
+
+    #[test]
+    fn a_kubeconfig_and_its_files_may_have_any_encoding_of_an_editor() {
+        let dir = tempfile::tempdir().unwrap();
+        let encodings: [fn(&str) -> Vec<u8>; 4] = [
+            |text| text.into(),
+            |text| format!("\u{feff}{text}").into(),
+            |text| text.replace('\n', "\r\n").into(),
+            |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ];
+        for encode in encodings {
+            fs::write(dir.path().join("pem"), encode(PEM)).unwrap();
+            fs::write(dir.path().join("config"), encode(KUBECONFIG)).unwrap();
+            let credential = Credential::in_kubeconfig(&dir.path().join("config")).unwrap();
+            assert_eq!(credential.0.cert, [CertificateDer::from(vec![1, 2, 3])]);
+        }
+    }
+}
