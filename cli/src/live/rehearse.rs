@@ -222,13 +222,13 @@ impl RunningServer<'_> {
                     Ok(answer) => return Ok(Some(answer)),
                     Err(status) => status,
                 };
-                let message = status.message();
-                if message.ends_with("space exceeded") || message.ends_with("corrupt cluster") {
-                    bail!("{message}: the backup contains an active alarm, so restore it with --clear-alarms");
+                let etcd_error = status.message();
+                if etcd_error.ends_with("space exceeded") || etcd_error.ends_with("corrupt cluster") {
+                    bail!("{etcd_error}: the backup contains an active alarm, so restore it with --clear-alarms");
                 }
                 ensure!(
-                    status_error(&status, "").is::<Failure>() && !message.contains("auth"),
-                    "{message}"
+                    status_error(&status, "").is::<Failure>() && !etcd_error.contains("auth"),
+                    "{etcd_error}"
                 );
                 Ok(None)
             })
