@@ -56,11 +56,17 @@ pub fn safe_error_text(error: &clap::Error) -> Option<String> {
     (hidden(&text) != text).then(|| hidden(text.trim_end()))
 }
 
-/// Returns `text` without the age identities and the passwords of URLs that the command line
-/// contains.
+/// Returns `text` without the private keys, the age identities and the passwords of URLs that the
+/// command line or etcdctl's variables contain.
 pub fn hidden(text: &str) -> String {
     let mut text = text.to_owned();
-    for word in process_arguments() {
+    let variables =
+        env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ETCDCTL_"));
+    let values = variables.map(|(_, value)| value.to_string_lossy().into_owned());
+    for word in process_arguments().chain(values) {
+        for line in private_key_lines(&word) {
+            text = text.replace(line, "***");
+        }
         if let Some(identity) = identity_in(&word) {
             text = text.replace(identity, "AGE-SECRET-KEY-***");
         }
@@ -75,9 +81,16 @@ pub fn hidden(text: &str) -> String {
     text
 }
 
+/// Returns the Base64 lines of a private key in PEM that was passed instead of its path. They are
+/// replaced one by one, because a message escapes the line breaks between them.
+fn private_key_lines(word: &str) -> impl Iterator<Item = &str> {
+    let body = word.split_once("PRIVATE KEY-----").and_then(|(_, rest)| rest.split("-----").next());
+    body.unwrap_or_default().split_whitespace()
+}
+
 /// Finds an age identity in `word`, and returns it with the rest of the word. Ignores names like
 /// `age-secret-key-1.txt`.
-fn identity_in(word: &str) -> Option<&str> {
+pub fn identity_in(word: &str) -> Option<&str> {
     const START: &str = "AGE-SECRET-KEY-1";
     let capitals = word.to_ascii_uppercase();
     let has_key = |index: &usize| {

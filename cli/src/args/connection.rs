@@ -169,6 +169,17 @@ impl Connection {
         match command {
             Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => match save.source()? {
                 None => Ok(None),
+                // The path may be a password that was meant for the flag before it.
+                Some(_)
+                    if self
+                        .given
+                        .iter()
+                        .any(|(flag, _)| ["--user", "--password"].contains(flag)) =>
+                {
+                    Err(anyhow!(
+                        "pass either {first_flag} or an input path, not both. Specify a password with --user NAME:PASSWORD or --password"
+                    ))
+                }
                 Some(path) => {
                     Err(anyhow!("pass either {first_flag} or {}, not both", path.display()))
                 }

@@ -11,7 +11,7 @@ use super::{
     cobra::respelled,
     documented,
     line::Line,
-    mistakes::{misunderstanding, with_one_dash, with_tips},
+    mistakes::{missing_kube_input, misunderstanding, with_one_dash, with_tips},
     overview::{Wrap, grouped},
     summary::summary,
     topics::topic_help,
@@ -61,7 +61,9 @@ fn require_two_dashes(words: &[OsString]) -> Result<(), Error> {
 /// Returns a tip if clap has accepted the command line, but not as it was meant. For example, clap
 /// takes the second word of `auth status` for a path. Call this only after the command has failed.
 pub fn tip_after_failure() -> Option<String> {
-    with_line(&Vec::from_iter(env::args_os()), misunderstanding)
+    with_line(&Vec::from_iter(env::args_os()), |line| {
+        misunderstanding(line).or_else(|| missing_kube_input(line))
+    })
 }
 
 /// Returns the arguments of the process, in the spelling that [`parse`] accepts.

@@ -92,6 +92,16 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "save",
         "a snapshot always contains all keys. To filter keys during a restore, use `etcdsnap restore` with --keep-prefix or --drop-prefix",
     ),
+    (
+        "--exclude --exclude-prefix",
+        "restore",
+        "to leave out the keys with a prefix, use --drop-prefix",
+    ),
+    (
+        "--no-overwrite --no-clobber",
+        "save",
+        "`save` replaces an existing snapshot. To keep it, choose another name, or name a directory",
+    ),
     ("--log-level --loglevel", "", "use --verbose for more output, or --quiet for less"),
     ("-p --patch", "log history", "to print the values, use --values"),
     ("--force", "put-back", "use --overwrite to replace existing keys"),

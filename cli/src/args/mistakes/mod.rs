@@ -27,7 +27,12 @@ use super::{
 pub(super) fn with_tips(mut error: Error, line: &Line<'_>) -> Error {
     let culprit = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let kind = error.kind();
-    if kind == ErrorKind::UnknownArgument && !is_flag(&culprit) && may_have_stray_password(line) {
+    let is_stray_word = match kind {
+        ErrorKind::UnknownArgument => !is_flag(&culprit),
+        ErrorKind::InvalidSubcommand => true,
+        _ => false,
+    };
+    if is_stray_word && may_have_stray_password(line) {
         return Error::raw(
             kind,
             "too many arguments: specify a password with --user NAME:PASSWORD or --password, and quote it if it contains spaces\n",
@@ -72,6 +77,17 @@ pub(super) fn misunderstanding(line: &Line<'_>) -> Option<String> {
     data_dir_as_output(line)
         .or_else(|| with_one_dash(line))
         .or_else(|| commands::of_other_tool(line))
+}
+
+/// Recognises a `kube` command that was typed as for kubectl, without the input. clap then takes
+/// the resource type for the path.
+pub(super) fn missing_kube_input(line: &Line<'_>) -> Option<String> {
+    let (_, first) = *line.operands().first()?;
+    let is_type = first.bytes().all(|byte| byte.is_ascii_lowercase()) && !Path::new(first).exists();
+    let command = line.verb();
+    (command.starts_with("kube ") && is_type).then(|| {
+        format!("the first argument is the snapshot or data dir to read, as in `etcdsnap {command} FILE ...`")
+    })
 }
 
 /// Removes the similar names that clap has found, and its tip to pass a flag as a value after `--`.

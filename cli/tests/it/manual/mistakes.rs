@@ -50,6 +50,9 @@ const EXPLAINED: &[(&str, &str)] = &[
     ("restore snapshot.db --datadir new", "tip: use --data-dir\n"),
     ("restore snapshot.db -data-dir new", "write --data-dir with two dashes"),
     ("restore snapshot.db -dry-run", "write --dry-run with two dashes"),
+    ("kube get pods -A", "as in `etcdsnap kube get FILE ...`"),
+    ("restore snapshot.db --exclude-prefix /a", "use --drop-prefix"),
+    ("save data snapshot.db --no-overwrite", "replaces an existing snapshot"),
     ("restore snapshot.db --force", "Pass a new directory to --data-dir"),
     ("restore latest --repo . --data-dir new", "no repository"),
     ("get data /a --revision 5", "tip: use --rev\n"),
@@ -220,9 +223,29 @@ fn an_error_repeats_no_password() {
         "--json --user root sesame",
         "other.db --user root sesame",
         "other.db --password open sesame",
+        "--user root sesame",
     ] {
         let said = refusal(dir.path(), &format!("save out.db --endpoints 127.0.0.1:1 {flags}"));
         assert!(!said.contains("sesame"), "{flags}: {said}");
+    }
+    assert!(!refusal(dir.path(), "--user root sesame save out.db").contains("sesame"));
+}
+
+#[test]
+fn a_key_in_the_place_of_a_path_is_not_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let pem = "-----BEGIN EC PRIVATE KEY-----\nsesameLineOne\nsesameLineTwo\n-----END EC PRIVATE KEY-----";
+    let save = "save out.db --endpoints unix:none --cacert";
+    for (line, secret) in [
+        ("status --", pem),
+        (save, pem),
+        ("verify a.db", "AGE-SECRET-KEY-1sesamesesame"),
+        ("verify -w json a.db", "AGE-SECRET-KEY-1sesamesesame"),
+    ] {
+        let mut command = etcdsnap_command();
+        let ran = command.args(line.split(' ')).arg(secret).current_dir(&dir).output().unwrap();
+        let said = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
+        assert!(ran.status.code() == Some(2) && !said.contains("sesame"), "{line}: {said}");
     }
 }
 
