@@ -228,11 +228,11 @@ fn pod_trouble(
         }
     };
 
-    let log_message = containers
+    let log_excerpt = containers
         .last()
         .and_then(|last| pods.log(last).ok())
         .map_or("it has no log".to_owned(), |log| reason(&log));
-    let flag = log_message.split_once("unknown flag: ").map(|(_, flag)| flag.trim_end_matches('"'));
+    let flag = log_excerpt.split_once("unknown flag: ").map(|(_, flag)| flag.trim_end_matches('"'));
     let has_flag = |flag: &&str| {
         edited::read_text(&pod.file)
             .is_ok_and(|it| it.split([' ', '=', '\r', '\n', '"']).any(|word| word == *flag))
@@ -248,7 +248,7 @@ fn pod_trouble(
         ),
         None => trouble(
             ControlPlaneTroubleKind::ComponentDown,
-            format!("{} {problem}: {log_message}", pod.name),
+            format!("{} {problem}: {log_excerpt}", pod.name),
         ),
     }))
 }
