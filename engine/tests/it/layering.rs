@@ -63,7 +63,8 @@ fn used_by(code: &str, module: &[String]) -> BTreeSet<String> {
     for (folder, modules) in folders() {
         let mut named = modules_used(code, &folder);
         if folder == module[0] {
-            named.extend(rooms_used(code, module.len() - 1));
+            // Paths with `super` reach the modules of the same layer. Those from the root name layers.
+            named.extend(&rooms_used(code, module.len() - 1) - &rooms_used(code, module.len()));
         }
         used.extend(
             modules.iter().filter(|it| named.contains(*it)).map(|it| format!("{folder}::{it}")),
