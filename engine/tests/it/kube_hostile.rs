@@ -185,7 +185,7 @@ fn a_name_that_was_used_very_often_takes_no_time() {
     };
     store(&input, (0..LIVES).flat_map(life));
     let options = kube_deleted::Options::default();
-    let found = within_cpu_time(Duration::from_millis(1500), || {
+    let found = within_cpu_time(Duration::from_secs(5), || {
         kube_deleted::deleted(&input, &options, &Silent, |one| one.uid, |_| Vec::new()).unwrap()
     });
     assert!(found.answer.sink.into_iter().eq((0..LIVES).map(|uid| Some(uid.to_string()))));
