@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 PEERS = Path(os.environ.get("ETCDSNAP_PEERS", ROOT / "target/peers")).resolve()
 # The first release makes the inputs, and the second one is measured.
 WRITING_ETCD = PEERS / "etcd-3.6"
