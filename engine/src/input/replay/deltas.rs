@@ -14,6 +14,7 @@ use super::{
     Error,
     image::{DbContentChanges, patch_with},
     kv::NewRecord,
+    lease::MAX_TTL,
 };
 use crate::{
     base::sha256::Digest,
@@ -22,9 +23,6 @@ use crate::{
     keyspace::mvcc::KeySpace,
     keyspace::schema::{RecordKey, Revision, Store, bucket, small},
 };
-
-/// The longest time to live that etcd grants, in seconds.
-const MAX_TTL: i64 = 9_000_000_000;
 
 // The values of `mvccpb.Event.EventType`.
 const PUT: u8 = 0;
