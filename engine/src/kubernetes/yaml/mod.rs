@@ -87,7 +87,9 @@ impl Error {
 
         let found = match error.original_error() {
             Cause::ExternalMessage { msg, .. } => msg.clone().into(),
-            Cause::Message { msg, .. } if msg == INVALID_MERGE => INVALID_MERGE.into(),
+            Cause::SerdeInvalidType { expected, .. } if expected == INVALID_MERGE => {
+                INVALID_MERGE.into()
+            }
             Cause::UnknownAnchor { .. } => "an alias without an anchor".into(),
             Cause::Budget { breach: BudgetBreach::Depth { .. }, .. } => "nested too deep".into(),
             Cause::Budget { .. } | Cause::AliasReplayLimitExceeded { .. } => {
@@ -138,7 +140,8 @@ mod tests {
         ] {
             assert_eq!(read(yaml), Ok(expected), "{yaml}");
         }
-        assert_eq!(read("<<: 1\n").unwrap_err().found, INVALID_MERGE);
+        let error = read("a: 1\nb:\n  c: 1\n  <<: 1\n").unwrap_err();
+        assert_eq!(error, Error { line: 4, column: 3, found: INVALID_MERGE.into() });
     }
 
     #[test]

@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde_json::{Map, Value};
 
 pub(super) const INVALID_MERGE: &str = "the value of `<<` is not a mapping or a list of mappings";
@@ -83,7 +83,8 @@ impl<'de> Visitor<'de> for NodeVisitor {
             let sources = if let Value::Array(list) = value { list } else { vec![value] };
             for source in sources.into_iter().rev() {
                 let Value::Object(source) = source else {
-                    return Err(Error::custom(INVALID_MERGE));
+                    // The parser adds the position of the key to this kind of error.
+                    return Err(Error::invalid_type(Unexpected::Other("value"), &INVALID_MERGE));
                 };
                 mapping.extend(source);
             }
