@@ -171,8 +171,10 @@ spec:
 fn a_file_of_the_wrong_kind_is_refused_with_what_was_expected() {
     let (dir, (secret, _)) = (case("flag-before-command"), pair());
     let key = "-----BEGIN EC PRIVATE KEY-----\nc2VjcmV0\n-----END EC PRIVATE KEY-----\n";
-    let files: [(&str, Vec<u8>); 8] = [
+    let files: [(&str, Vec<u8>); 10] = [
         ("the configuration of k3s", "token: c2VjcmV0\ndata-dir: k3s\n".into()),
+        ("the configuration of RKE2", "node-name: a\ndata-dir: /rke2\n".into()),
+        ("a workflow", "name: backup\njobs: {}\n".into()),
         ("a Compose file", "name: etcd\nservices:\n  etcd: {}\n".into()),
         ("an age identity", secret.clone().into()),
         ("a kubeconfig", "apiVersion: v1\nkind: Config\nusers: [{token: c2VjcmV0}]\n".into()),

@@ -343,7 +343,7 @@ fn a_data_dir_of_k3s_or_rke2_gets_their_steps() {
         fs::write(dir.join("n1/name"), "n1").unwrap();
         fs::write(
             dir.join("n1/config"),
-            format!("data-dir: /var/lib/rancher/{program}/server/db/etcd\n"),
+            format!("name: n1\ndata-dir: /var/lib/rancher/{program}/server/db/etcd\n"),
         )
         .unwrap();
         assert_eq!(

@@ -11,7 +11,8 @@ pub enum Error {
     Yaml(#[from] yaml::Error),
     /// The file is not the manifest of a Pod.
     #[error(
-        "kind is {found:?}, expected a Pod manifest, a systemd unit, an env file or an etcd configuration file"
+        "{}expected a Pod manifest, a systemd unit, an env file or an etcd configuration file",
+        if found.is_empty() { String::new() } else { format!("kind is {found:?}, ") }
     )]
     Kind {
         /// Its `kind`; empty if it has none.

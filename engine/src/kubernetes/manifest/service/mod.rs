@@ -60,24 +60,22 @@ impl Kind {
                 .as_ref()
                 .is_some_and(|it| keys.iter().any(|key| config_value(it, key).is_some()))
         };
-        // k3s and RKE2 also have a `data-dir`, and Compose has a `name`, but neither is etcd's.
-        const FOREIGN_KEYS: [&str; 7] = [
-            "cluster-init",
-            "secrets-encryption",
-            "server",
-            "services",
-            "tls-san",
-            "token",
-            "write-kubeconfig-mode",
-        ];
+        // Many programs have a `name` or a `data-dir`, so one of them alone proves nothing.
+        let is_config = has_any(&[
+            "advertise-client-urls",
+            "initial-advertise-peer-urls",
+            "initial-cluster",
+            "listen-client-urls",
+            "listen-peer-urls",
+            "quota-backend-bytes",
+            "wal-dir",
+        ]) || has_any(&["name"]) && has_any(&["data-dir"]);
 
         if text.lines().any(|line| line.trim() == "[Service]") {
             Some(Self::Unit)
         } else if has_any(&["kind", "apiVersion"]) {
             None
-        } else if has_any(&["initial-cluster", "listen-client-urls", "listen-peer-urls"])
-            || has_any(&["name", "data-dir"]) && !has_any(&FOREIGN_KEYS)
-        {
+        } else if is_config {
             Some(Self::Config)
         } else {
             lines
