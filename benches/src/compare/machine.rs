@@ -18,8 +18,8 @@ pub struct Machine {
     pub arch: &'static str,
     /// Number of usable cores.
     pub cores: usize,
-    /// Total memory.
-    pub memory_bytes: u64,
+    /// Total memory, or `None` if the kernel does not tell.
+    pub memory_bytes: Option<u64>,
     /// Kernel release.
     pub kernel: String,
     /// Type of the working directory's filesystem, with the kernel's name.
@@ -46,7 +46,7 @@ impl Machine {
             cpu: cpu.unwrap_or_default(),
             arch: std::env::consts::ARCH,
             cores: std::thread::available_parallelism().map_or(1, usize::from),
-            memory_bytes: Meminfo::current().map_or(0, |info| info.mem_total),
+            memory_bytes: Meminfo::current().ok().map(|info| info.mem_total),
             kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
             filesystem: filesystem(directory).unwrap_or_default(),
             disk: disk(directory),

@@ -74,7 +74,8 @@ pub fn label(name: &str, etcd: Option<&str>, cache: Cache) -> String {
 fn machine(machine: &Machine, peers: &[String]) -> [Block; 2] {
     let Machine { cpu, arch, cores, kernel, filesystem, program, .. } = machine;
     let load: Vec<String> = machine.load_average.iter().map(|load| format!("{load:.2}")).collect();
-    let (memory, load) = (size(machine.memory_bytes), load.join(" "));
+    let load = load.join(" ");
+    let memory = machine.memory_bytes.map_or_else(|| "unknown".to_owned(), size);
     let disk = machine.disk.as_ref().map(|disk| format!(" on {disk}")).unwrap_or_default();
     let system = format!("Linux {kernel}, {filesystem}{disk}, load {load}");
     let build = if machine.debug_build { " (a debug build, which is much slower)" } else { "" };
