@@ -18,9 +18,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown, low_level};
 
 use crate::{
+    args::secrets,
     hint,
     output::{self, Guarded, Judgement, Spool, error_line, visible},
-    secret,
 };
 
 /// The exit codes.
@@ -189,7 +189,7 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
 pub fn usage(error: &clap::Error) -> ExitCode {
     let has_control_character =
         env::args_os().any(|word| visible(word.as_encoded_bytes()) != word.to_string_lossy());
-    let text = match secret::safe_error_text(error) {
+    let text = match secrets::safe_error_text(error) {
         Some(text) => text,
         None if has_control_character && error.use_stderr() => error.to_string(),
         None => error.exit(),
@@ -246,7 +246,7 @@ fn engine_error(error: &anyhow::Error) -> Option<&Error> {
 
 /// Prints a line on standard error, without the secrets of the command line.
 pub fn say(line: &str) {
-    output::notice(&error_line(&secret::hidden(line)));
+    output::notice(&error_line(&secrets::hidden(line)));
 }
 
 /// Prints a line on standard error without wrapping it, for commands to paste and rows of a list.

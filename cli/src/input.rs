@@ -21,7 +21,7 @@ use crate::{
     context::Context,
     exit::say,
     output::{escape, interval},
-    secret,
+    passphrase,
     ui::Ui,
 };
 
@@ -47,7 +47,7 @@ pub fn access(context: &Context) -> Result<Access> {
 pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     let mut unpacking = Unpacking::default();
     global.identity.iter().try_for_each(|file| unpacking.identities.add_file(file))?;
-    unpacking.identities.ask_passphrase(secret::passphrase);
+    unpacking.identities.ask_passphrase(passphrase::of_existing_files);
     unpacking.choose_entry(global.entry.clone());
     unpacking.limit(global.max_unpacked);
     match (global.no_plaintext_temp, global.allow_plaintext_temp) {

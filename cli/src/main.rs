@@ -17,8 +17,8 @@ mod live;
 #[cfg(feature = "live")]
 mod node;
 mod output;
+mod passphrase;
 mod request;
-mod secret;
 #[cfg(feature = "serve")]
 mod serve;
 #[cfg(feature = "stores")]
@@ -91,7 +91,7 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
         && exit::fail_code(error) == Exit::Failure
         && let Some(tip) = args::tip_after_failure()
     {
-        exit::say(&output::escape(&format!("note: {}", secret::hidden(&tip))));
+        exit::say(&output::escape(&format!("note: {}", args::secrets::hidden(&tip))));
     }
     code
 }

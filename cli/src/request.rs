@@ -11,10 +11,7 @@ use std::{
 use clap::{Arg, CommandFactory as _, parser::ValueSource};
 use etcdsnap_engine::internal::shell;
 
-use crate::{
-    args::{self, Arguments},
-    secret,
-};
+use crate::args::{self, Arguments, secrets};
 
 /// clap's definition of all commands. It is built, so each command also has the global flags.
 static PROGRAM: LazyLock<clap::Command> = LazyLock::new(|| {
@@ -272,7 +269,7 @@ fn flag_name(argument: &Arg) -> Option<String> {
 /// Quotes `words` for a shell. Hides their secrets first, because quoting changes them.
 fn quote_without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
     shell::line(words.into_iter().map(|word| {
-        let hidden = secret::hidden(&word.to_string_lossy());
+        let hidden = secrets::hidden(&word.to_string_lossy());
         // A path need not be UTF-8.
         if hidden == word.to_string_lossy() { word } else { hidden.into() }
     }))

@@ -25,6 +25,7 @@ mod owner;
 mod parse;
 mod reading;
 mod recover;
+pub mod secrets;
 #[cfg(feature = "serve")]
 mod serve;
 mod shelf;

@@ -11,21 +11,22 @@ use super::{
     cobra::respelled,
     documented,
     line::Line,
-    mistakes::{missing_kube_input, misunderstanding, with_one_dash, with_tips},
+    mistakes::{misplaced_secret, missing_kube_input, misunderstanding, with_one_dash, with_tips},
     overview::{Wrap, grouped},
+    secrets,
     summary::summary,
     topics::topic_help,
 };
 
-/// Parses the arguments of the process. A line that clap accepts costs nothing but clap's own work.
-/// Any other line is read again as etcdctl and etcdutl would read it.
+/// Parses the arguments of the process. A line that clap refuses is read again as etcdctl and
+/// etcdutl would read it.
 ///
 /// # Errors
 /// If the command line is wrong, or asks for the help or the version.
 pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
     let typed_words = Vec::from_iter(env::args_os());
     let (words, parsed) = try_parse(typed_words.clone());
-    parsed.and_then(|arguments| require_two_dashes(&words).map(|()| arguments)).map_err(|error| {
+    parsed.and_then(|arguments| refuse_misreading(&words).map(|()| arguments)).map_err(|error| {
         let help = match error.kind() {
             ErrorKind::DisplayHelp if asks_for_summary(&words) => short_help(&words, wrap, true),
             ErrorKind::DisplayHelp => grouped(documented(), wrap).try_get_matches_from(words).err(),
@@ -46,14 +47,18 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
     })
 }
 
-/// Refuses a long flag with one dash that clap has accepted as a short flag with a value. It reads
-/// `-dry-run` as `-d ry-run`, so the command would really write.
-fn require_two_dashes(words: &[OsString]) -> Result<(), Error> {
+/// Refuses a line that clap has accepted, but not as it was meant. clap takes a secret for a path.
+/// It also reads `-dry-run` as `-d ry-run`, so the command would really write.
+fn refuse_misreading(words: &[OsString]) -> Result<(), Error> {
     // Building all commands is slow, and two letters are more likely two short flags.
-    let is_suspect =
-        |word: &OsString| matches!(word.as_encoded_bytes(), [b'-', b'a'..=b'z', _, _, ..]);
-    match words.iter().any(is_suspect).then(|| with_line(words, with_one_dash)).flatten() {
-        Some(tip) => Err(Error::raw(ErrorKind::UnknownArgument, format!("{tip}\n"))),
+    let is_suspect = |word: &OsString| {
+        matches!(word.as_encoded_bytes(), [b'-', b'a'..=b'z', _, _, ..])
+            || word == "--passphrase"
+            || secrets::identity_in(&word.to_string_lossy()).is_some()
+    };
+    let find_tip = |line: &Line<'_>| with_one_dash(line).or_else(|| misplaced_secret(line));
+    match words.iter().any(is_suspect).then(|| with_line(words, find_tip)).flatten() {
+        Some(tip) => Err(Error::raw(ErrorKind::InvalidValue, format!("{tip}\n"))),
         None => Ok(()),
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     exit::{self, Exit, fail_code, say, say_error},
     input::options,
     output::{self, Table},
-    secret,
+    passphrase,
 };
 
 /// Default size of the synthetic snapshot.
@@ -132,7 +132,10 @@ fn save_options(context: &Context, args: &Bench) -> Result<Saving> {
         saving.flags.extend(context.global.plaintext_flag().map(Into::into));
     }
     if packing.passphrase {
-        saving.variables.0.push((secret::VARIABLE.to_owned(), secret::new_passphrase()?.into()));
+        saving
+            .variables
+            .0
+            .push((passphrase::VARIABLE.to_owned(), passphrase::for_new_file()?.into()));
     }
     #[cfg(feature = "stores")]
     {

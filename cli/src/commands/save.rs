@@ -30,7 +30,7 @@ use crate::{
     exit::{Answer, Exit, say},
     input,
     output::{self, Judgement, Table, Verdict, escape},
-    secret,
+    passphrase,
 };
 
 /// The results that go into the metrics. They are collected as the run proceeds, so that a later
@@ -324,7 +324,7 @@ pub(super) fn compression_and_encryption(args: &args::Packing) -> Result<Packing
     options.level = args.compress.map(Option::unwrap_or_default);
     options.created = args.created.map(|seconds| Time::from_seconds(seconds.into()));
     options.recipients = if args.passphrase {
-        Some(Recipients::passphrase(secret::new_passphrase()?))
+        Some(Recipients::passphrase(passphrase::for_new_file()?))
     } else if args.encrypt.is_empty() {
         None
     } else {

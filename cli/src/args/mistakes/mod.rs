@@ -7,6 +7,7 @@
 mod commands;
 mod examples;
 mod flags;
+mod misplaced;
 
 use std::path::Path;
 
@@ -16,8 +17,8 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-use self::examples::nearest_examples;
-pub(super) use self::flags::with_one_dash;
+use self::{examples::nearest_examples, misplaced::may_have_stray_password};
+pub(super) use self::{flags::with_one_dash, misplaced::misplaced_secret};
 use super::{
     Connection,
     line::{Line, is_flag},
@@ -145,16 +146,6 @@ fn missing_argument(line: &Line<'_>, missing: &str) -> Option<String> {
         _ => return None,
     };
     Some(tip.to_owned())
-}
-
-/// Whether an operand may be a password, or a part of one, that was meant for the flag before it.
-/// clap's error would repeat it.
-fn may_have_stray_password(line: &Line<'_>) -> bool {
-    let (flags, operands) = line.split();
-    flags.iter().any(|flag| {
-        is_among(&flag.name, "--user --password")
-            && operands.iter().any(|(index, _)| *index == flag.words.end)
-    })
 }
 
 /// Whether the list of `words`, which are separated by spaces, contains `word`.

@@ -27,7 +27,6 @@ use crate::{
     exit::{Answer, Exit, fail_code, say_error, sentence},
     input,
     output::{self, Table, escape},
-    secret,
 };
 
 /// The result for one input, which is also its line of JSON.
@@ -47,12 +46,6 @@ struct InputReport {
 
 /// Verifies each input in turn. The worst result determines the exit code.
 pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
-    // The answer repeats the path of each input.
-    let is_key = |path: &PathBuf| secret::identity_in(&path.to_string_lossy()).is_some();
-    ensure!(
-        !args.inputs.paths.iter().any(is_key),
-        "one of the paths is a secret key: save it to a file, and pass that file to --identity"
-    );
     let metrics = begin_metrics(context, args)?;
 
     let mut counts = None;

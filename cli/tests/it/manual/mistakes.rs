@@ -232,6 +232,25 @@ fn an_error_repeats_no_password() {
 }
 
 #[test]
+fn a_secret_that_could_be_a_path_is_refused() {
+    let dir = unpack("kube-36");
+    let before = state(dir.path());
+    for (line, tip) in [
+        ("doctor snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
+        ("verify snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
+        ("save snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
+        ("save snapshot.db --passphrase sesame", "takes no value"),
+        ("convert --passphrase sesame out.age", "takes no value"),
+    ] {
+        let said = refusal(dir.path(), line);
+        assert!(said.contains(tip) && !said.contains("sesame"), "{line}: {said}");
+    }
+    assert_eq!(state(dir.path()), before);
+    let search = "find snapshot.db --prefix /registry/pods/ AGE-SECRET-KEY-1sesame00";
+    assert_eq!(run(dir.path(), search).0, Some(1));
+}
+
+#[test]
 fn a_key_in_the_place_of_a_path_is_not_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let pem = "-----BEGIN EC PRIVATE KEY-----\nsesameLineOne\nsesameLineTwo\n-----END EC PRIVATE KEY-----";

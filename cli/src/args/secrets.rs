@@ -1,37 +1,11 @@
-//! Gets the passphrase of encrypted backups, and keeps secrets of the command line out of errors.
+//! Recognises secrets on the command line, and keeps them out of messages.
 
-use std::{env, io, sync::OnceLock};
+use std::env;
 
 use clap::error::{ContextKind, ErrorKind};
 
-/// The environment variable that replaces the prompt for a passphrase.
-pub const VARIABLE: &str = "ETCDSNAP_PASSPHRASE";
-
-/// Returns the passphrase of existing files. It asks only once, even for a directory of backups.
-pub fn passphrase() -> io::Result<String> {
-    static GIVEN: OnceLock<String> = OnceLock::new();
-    let given = GIVEN.get().cloned().map_or_else(|| read_passphrase("Passphrase: "), Ok)?;
-    Ok(GIVEN.get_or_init(|| given).clone())
-}
-
-/// Returns the passphrase for a new file. It asks twice, because a typing error would lose the
-/// backup.
-pub fn new_passphrase() -> io::Result<String> {
-    match (read_passphrase("New passphrase: ")?, read_passphrase("Repeat it: ")?) {
-        (first, _) if first.is_empty() => Err(io::Error::other("the passphrase is empty")),
-        (first, second) if first == second => Ok(first),
-        _ => Err(io::Error::other("the two passphrases do not match")),
-    }
-}
-
-/// Reads the passphrase from [`VARIABLE`], or else from the terminal.
-fn read_passphrase(prompt: &str) -> io::Result<String> {
-    env::var(VARIABLE).or_else(|_| rpassword::prompt_password(prompt)).map_err(|_| {
-        io::Error::other(format!(
-            "no terminal is available for the passphrase prompt: set {VARIABLE}"
-        ))
-    })
-}
+/// The error for a passphrase on the command line.
+pub(super) const TAKES_NO_VALUE: &str = "--passphrase takes no value: etcdsnap prompts for the passphrase or reads it from ETCDSNAP_PASSPHRASE";
 
 /// Returns the text to print instead of clap's `error`, if its own text could repeat a secret.
 pub fn safe_error_text(error: &clap::Error) -> Option<String> {
@@ -47,9 +21,7 @@ pub fn safe_error_text(error: &clap::Error) -> Option<String> {
         _ => false,
     };
     if may_be_passphrase {
-        return Some(format!(
-            "error: --passphrase takes no value: etcdsnap prompts for the passphrase or reads it from {VARIABLE}"
-        ));
+        return Some(format!("error: {TAKES_NO_VALUE}"));
     }
 
     let text = error.to_string();
@@ -90,7 +62,7 @@ fn private_key_lines(word: &str) -> impl Iterator<Item = &str> {
 
 /// Finds an age identity in `word`, and returns it with the rest of the word. Ignores names like
 /// `age-secret-key-1.txt`.
-pub fn identity_in(word: &str) -> Option<&str> {
+pub(super) fn identity_in(word: &str) -> Option<&str> {
     const START: &str = "AGE-SECRET-KEY-1";
     let capitals = word.to_ascii_uppercase();
     let has_key = |index: &usize| {
