@@ -324,4 +324,24 @@ mod tests {
         };
         assert_eq!([of(&[2.0, 2.4, 1.9]), of(&[2.0])], ["25%", "-"]);
     }
+
+    #[test]
+    fn unknown_memory_is_not_shown_as_zero() {
+        let described = Machine {
+            cpu: "EPYC".to_owned(),
+            arch: "x86_64",
+            cores: 2,
+            memory_bytes: None,
+            kernel: "6.1".to_owned(),
+            filesystem: "ext4".to_owned(),
+            disk: None,
+            load_average: Vec::new(),
+            version: "0.1.8",
+            program: "etcdsnap 0.1.8".to_owned(),
+            debug_build: false,
+            peers: Vec::new(),
+        };
+        let [hardware, _] = machine(&described, &[]);
+        assert!(matches!(hardware, Block::Line(line) if line.contains("2 cores, unknown memory")));
+    }
 }
