@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use clap::Arg;
+
 use super::{
     super::{line::Line, secrets},
     is_among,
@@ -12,13 +14,15 @@ use super::{
 
 /// Returns why `line` must not run, if clap has accepted a secret as a path.
 pub(in super::super) fn misplaced_secret(line: &Line<'_>) -> Option<String> {
+    let (flags, operands) = line.split();
     // The pattern of a search may be an identity.
-    let takes_only_paths = line
-        .command
-        .get_positionals()
-        .all(|operand| operand.get_value_parser().type_id() == TypeId::of::<PathBuf>());
-    let has_identity = line.operands().iter().any(|(_, word)| secrets::identity_in(word).is_some());
-    if takes_only_paths && has_identity {
+    let takes_only_paths = line.command.get_positionals().all(takes_path);
+    let operand_paths = operands.iter().filter(|_| takes_only_paths).map(|(_, word)| *word);
+    let flag_paths = flags
+        .iter()
+        .filter(|flag| line.flag(&flag.name).is_some_and(takes_path))
+        .filter_map(|flag| flag.value.as_deref());
+    if operand_paths.chain(flag_paths).any(|path| secrets::identity_in(path).is_some()) {
         let tip =
             "one of the paths is a secret key: save it to a file, and pass that file to --identity";
         return Some(tip.to_owned());
@@ -32,6 +36,10 @@ pub(in super::super) fn misplaced_secret(line: &Line<'_>) -> Option<String> {
             secrets::TAKES_NO_VALUE
         )
     })
+}
+
+fn takes_path(argument: &Arg) -> bool {
+    argument.get_value_parser().type_id() == TypeId::of::<PathBuf>()
 }
 
 /// Whether an operand may be a password, or a part of one, that was meant for the flag before it.

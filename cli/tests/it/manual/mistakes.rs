@@ -239,6 +239,8 @@ fn a_secret_that_could_be_a_path_is_refused() {
         ("doctor snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
         ("verify snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
         ("save snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
+        ("restore snapshot.db --data-dir AGE-SECRET-KEY-1sesame00", "--identity"),
+        ("salvage snapshot.db --output=AGE-SECRET-KEY-1sesame00", "--identity"),
         ("save snapshot.db --passphrase sesame", "takes no value"),
         ("convert --passphrase sesame out.age", "takes no value"),
     ] {
