@@ -10,7 +10,7 @@ jobs:
   gate:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests trace programs, mount file systems and create network namespaces.
       options: --privileged --init
     steps:

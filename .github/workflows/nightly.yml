@@ -8,7 +8,7 @@ permissions:
 jobs:
   fuzz:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
         with:

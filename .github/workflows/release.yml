@@ -12,7 +12,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # buildah mounts file systems.
       options: --privileged
     steps:

@@ -144,7 +144,7 @@ fn recovery_request(task: &Task, typed: &Request) -> Request {
         .keeping(typed, &["--restored-with-bump"])
         .with_paths(
             if snapshot.is_some() { "--output" } else { "--all-members" },
-            Some(output).filter(|_| !is_for_node),
+            (!is_for_node).then_some(output),
         )
         .with_paths("--manifest", manifest)
         .with_switch("--apply", *apply)

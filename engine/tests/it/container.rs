@@ -297,7 +297,7 @@ fn a_restore_in_place_refuses_what_it_refuses_unpacked() {
         pair.dir.path().join("data"),
     );
     (options.plan.bump_revision, options.plan.mark_compacted, options.dry_run) = (9, true, true);
-    let branch = plain.chunks_exact(4096).position(|page| page[8] == 1).unwrap();
+    let branch = plain.as_chunks::<4096>().0.iter().position(|page| page[8] == 1).unwrap();
     // The header and the first element of each page, and the keys of the branch.
     for at in (0..plain.len())
         .filter(|at| at % 4096 < if at / 4096 == branch { 300 } else { 32 })

@@ -86,7 +86,7 @@ fn the_states_are_those_of_sha256_and_take_less_than_a_thousandth() {
         0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab,
         0x5be0cd19,
     ];
-    let wanted = Vec::from_iter(plain.chunks_exact(SPAN).flat_map(|span| {
+    let wanted = Vec::from_iter(plain.as_chunks::<SPAN>().0.iter().flat_map(|span| {
         sha2::block_api::compress256(&mut state, span.as_chunks().0);
         state.map(u32::to_be_bytes).concat()
     }));

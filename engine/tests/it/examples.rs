@@ -11,7 +11,8 @@ use crate::members::unpack;
 /// Finds an example. Cargo builds the examples together with all tests, but not for this test alone.
 fn program(name: &str) -> PathBuf {
     let own = std::env::current_exe().unwrap();
-    let program = own.parent().unwrap().parent().unwrap().join("examples").join(name);
+    let build_dir = own.ancestors().find(|dir| dir.ends_with("build")).unwrap();
+    let program = build_dir.with_file_name("examples").join(name);
     if !program.exists() {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--package", "etcdsnap-engine", "--examples"]);

@@ -78,7 +78,7 @@ pub fn explain_text(format: Format, text: &str) -> Result<Answer> {
         // A terminal or a chat may have wrapped the line.
         seen = search(Vec::from_iter(text.split_whitespace()).join(" ").as_bytes())?;
     }
-    answer_unless_empty(format, Some(seen).filter(|_| !text.trim().is_empty()))
+    answer_unless_empty(format, (!text.trim().is_empty()).then_some(seen))
 }
 
 /// Explains the log on standard input.

@@ -66,8 +66,7 @@ impl Freelist {
         let (count, start) = Self::count(page)?;
         let len = usize::try_from(count).ok()?.checked_mul(layout::FREELIST_ENTRY)?;
         let body = Raw::new(page.bytes()).slice(start, len)?;
-        body.chunks_exact(layout::FREELIST_ENTRY)
-            .map(|entry| Raw::new(entry).u64_le(0).map(PageId))
-            .collect()
+        let (entries, _) = body.as_chunks::<{ layout::FREELIST_ENTRY }>();
+        Some(entries.iter().map(|entry| PageId(u64::from_le_bytes(*entry))).collect())
     }
 }

@@ -364,7 +364,7 @@ impl<'a> Search<'a> {
         if self.checkpoints.is_empty() {
             let mut sum = 0;
             self.checkpoints.push(sum);
-            for chunk in bytes.chunks_exact(CHECKPOINT_BYTES) {
+            for chunk in bytes.as_chunks::<CHECKPOINT_BYTES>().0 {
                 sum = crc32c::extend(sum, chunk);
                 self.checkpoints.push(sum);
             }
@@ -384,10 +384,10 @@ impl<'a> Search<'a> {
 pub(super) fn leading_zeros(bytes: &[u8]) -> usize {
     const HEAD_BYTES: usize = 64 * WORD;
     const BLOCK_BYTES: usize = 4096;
-    let is_zero = |word: &&[u8]| word.iter().fold(0, |any, byte| any | byte) == 0;
+    let is_zero = |word: &&[u8; WORD]| word.iter().fold(0, |any, byte| any | byte) == 0;
     let zeros_from = |from: usize, max_bytes: usize| {
-        let words = bytes.get(from..).unwrap_or_default().chunks_exact(WORD);
-        words.take(max_bytes / WORD).take_while(is_zero).count() * WORD
+        let (words, _) = bytes.get(from..).unwrap_or_default().as_chunks::<WORD>();
+        words.iter().take(max_bytes / WORD).take_while(is_zero).count() * WORD
     };
 
     let in_head = zeros_from(0, HEAD_BYTES);
@@ -397,8 +397,8 @@ pub(super) fn leading_zeros(bytes: &[u8]) -> usize {
 
     // A comparison is fast at every level of optimisation, and a segment ends with up to 64 MB of
     // zeros.
+    let (blocks, _) = bytes.as_chunks::<BLOCK_BYTES>();
     let in_blocks =
-        bytes.chunks_exact(BLOCK_BYTES).take_while(|block| **block == [0; BLOCK_BYTES]).count()
-            * BLOCK_BYTES;
+        blocks.iter().take_while(|block| **block == [0; BLOCK_BYTES]).count() * BLOCK_BYTES;
     in_blocks + zeros_from(in_blocks, BLOCK_BYTES)
 }

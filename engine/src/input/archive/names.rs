@@ -57,8 +57,8 @@ impl<'n> SeriesFile<'n> {
                     (top, top)
                 }
             };
-        Some(Self { series: prefix(series_parts)?, file: name.get(prefix_len(skipped_parts)..)? })
-            .filter(|_| !is_wanted(name))
+        let (series, file) = (prefix(series_parts)?, name.get(prefix_len(skipped_parts)..)?);
+        (!is_wanted(name)).then_some(Self { series, file })
     }
 }
 

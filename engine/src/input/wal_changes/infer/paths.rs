@@ -14,7 +14,7 @@ pub(super) const REFUSED: PathSet = 1 << 15;
 /// Iterates over the single paths in `set`.
 pub(super) fn each(mut set: PathSet) -> impl Iterator<Item = PathSet> {
     std::iter::from_fn(move || {
-        let lowest = set & set.wrapping_neg();
+        let lowest = set.isolate_lowest_one();
         set ^= lowest;
         (lowest != 0).then_some(lowest)
     })

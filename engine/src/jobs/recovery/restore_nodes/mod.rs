@@ -505,8 +505,8 @@ fn write_copy(path: &Path, copy: &Copied) -> Result<(), Error> {
     let original = copy.of.metadata().map_err(IoError::at("open", &copy.of))?;
     let stage = Stage::file(path)?;
     let mut file = stage.handle();
-    let owner =
-        Some(Owner { uid: original.uid(), gid: original.gid() }).filter(|_| os::own_ids().0 == 0);
+    let is_root = os::own_ids().0 == 0;
+    let owner = is_root.then(|| Owner { uid: original.uid(), gid: original.gid() });
     let written = file
         .write_all(copy.text.as_bytes())
         .and_then(|()| owner.map_or(Ok(()), |owner| owner.take(file)));

@@ -196,7 +196,7 @@ impl Run {
     fn read<K: Words>(&self, file: &File) -> io::Result<Vec<Slot<K>>> {
         let mut bytes = vec![0; self.slots * SLOT_BYTES];
         file.read_exact_at(&mut bytes, self.offset)?;
-        Ok(bytes.chunks_exact(SLOT_BYTES).map(decode).collect())
+        Ok(bytes.as_chunks().0.iter().map(decode).collect())
     }
 }
 
@@ -258,10 +258,8 @@ fn encode<K: Words>(slot: &Slot<K>, out: &mut Vec<u8>) {
     out.extend_from_slice([a, b, c, d, e, f, g].map(u32::to_le_bytes).as_flattened());
 }
 
-fn decode<K: Words>(bytes: &[u8]) -> Slot<K> {
-    let mut words = bytes
-        .chunks_exact(4)
-        .map(|word| <[u8; 4]>::try_from(word).map(u32::from_le_bytes).unwrap_or_default());
+fn decode<K: Words>(bytes: &[u8; SLOT_BYTES]) -> Slot<K> {
+    let mut words = bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes);
     let mut next = || words.next().unwrap_or_default();
     let (fingerprint, place) = ([next(), next(), next()], [next(), next()]);
     Slot { fingerprint, place, kept: K::of_words([next(), next()]) }

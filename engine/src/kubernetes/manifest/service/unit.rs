@@ -67,7 +67,7 @@ impl Service {
             };
             let (value, place) = (value.trim(), line.end - value.trim_start().len()..line.end);
             match key.trim() {
-                "ExecStart" => command = Some(place).filter(|_| !value.is_empty()),
+                "ExecStart" => command = (!value.is_empty()).then_some(place),
                 "Environment" if value.is_empty() => self.variables.clear(),
                 "Environment" => {
                     for (word, place) in syntax::words(text, place) {
