@@ -1,3 +1,3 @@
 module etcdsnap.test/kube/types
 
-go 1.24
+go 1.27.0

@@ -1,6 +1,8 @@
 module etcdsnap.test/peers/bbolt
 
-go 1.26
+go 1.27.0
+
+godebug default=go1.26
 
 require (
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect

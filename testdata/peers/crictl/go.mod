@@ -1,6 +1,8 @@
 module etcdsnap.test/peers/crictl
 
-go 1.26
+go 1.27.0
+
+godebug default=go1.26
 
 tool sigs.k8s.io/cri-tools/cmd/crictl
 

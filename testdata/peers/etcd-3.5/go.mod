@@ -1,6 +1,8 @@
 module etcdsnap.test/peers/etcd-3.5
 
-go 1.26.0
+go 1.27.0
+
+godebug default=go1.26
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect

@@ -1,6 +1,6 @@
 module etcdsnap.test/peers/gofail
 
-go 1.26.0
+go 1.27.0
 
 require go.etcd.io/gofail v0.2.0 // indirect
 

@@ -1,6 +1,8 @@
 module etcdsnap.test/peers/kube-1.36
 
-go 1.26.0
+go 1.27.0
+
+godebug default=go1.26
 
 require (
 	k8s.io/apimachinery v0.36.3

@@ -1,6 +1,8 @@
 module etcdsnap.test/peers/versitygw
 
-go 1.26.0
+go 1.27.0
+
+godebug default=go1.26
 
 tool github.com/versity/versitygw/cmd/versitygw
 
