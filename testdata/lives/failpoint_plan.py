@@ -86,7 +86,7 @@ class Shape:
     has_auth: bool
 
     @staticmethod
-    def of(seed: int) -> "Shape":
+    def of(seed: int) -> Shape:
         return Shape(LINES[seed % 3], 3 if seed % 2 else 1, seed % 4 >= 2)
 
 

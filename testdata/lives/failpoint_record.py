@@ -57,7 +57,7 @@ class Crash:
         (folder / RECORD).write_text(json.dumps(parts, default=bytes.decode))
 
     @staticmethod
-    def load(folder: Path) -> "Crash":
+    def load(folder: Path) -> Crash:
         parts = json.loads((folder / RECORD).read_text())
         parts["shape"], parts["step"] = Shape(**parts["shape"]), Step(**parts["step"])
         parts["changes"] = [

@@ -38,7 +38,7 @@ class Result:
     tally: Counter[str] = field(default_factory=Counter)
     points: set[str] = field(default_factory=set)
 
-    def add(self, other: "Result") -> None:
+    def add(self, other: Result) -> None:
         self.faults += other.faults
         self.tally.update(other.tally)
         self.points |= other.points

@@ -23,7 +23,7 @@ class Name(NamedTuple):
     name: str
 
     @staticmethod
-    def of_key(key: str) -> "Name":
+    def of_key(key: str) -> Name:
         parts = key.replace("/services/specs/", "/services/").split("/")[2:]
         if not parts:
             return Name("", "", key)
@@ -31,7 +31,7 @@ class Name(NamedTuple):
         return Name(resource, "".join(rest[:-1]), rest[-1])
 
     @staticmethod
-    def of(reference: dict[str, Any]) -> "Name":
+    def of(reference: dict[str, Any]) -> Name:
         resource, name = reference["resource"].split(".")[0], reference.get("name", "")
         namespace = "" if resource == "namespaces" else reference.get("namespace")
         return Name(resource, namespace or "", name)

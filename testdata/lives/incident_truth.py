@@ -125,7 +125,7 @@ class Truth:
         data_dir: Path,
         watch: Watch,
         answers: list[Answer],
-        restored_from: "Truth | None" = None,
+        restored_from: Truth | None = None,
     ) -> None:
         self.changes = watch.changes
         self.entries = {(it.term, it.index): it for it in read_entries(data_dir)}

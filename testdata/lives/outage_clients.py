@@ -25,7 +25,7 @@ class Moment:
     """The cluster after a write, or after the `event` that begins a history."""
 
     number: int = 0
-    ancestors: tuple["Moment", ...] = ()
+    ancestors: tuple[Moment, ...] = ()
     event: Event | None = None
     revision: int = 1
     compacted: int = 0
@@ -33,11 +33,11 @@ class Moment:
     keys: dict[str, Record] = field(default_factory=dict)
 
     @property
-    def lineage(self) -> tuple["Moment", ...]:
+    def lineage(self) -> tuple[Moment, ...]:
         return (*self.ancestors, self)
 
     @property
-    def history(self) -> "Moment":
+    def history(self) -> Moment:
         return next(it for it in reversed(self.lineage) if it.event)
 
     def state(self) -> State:

@@ -57,7 +57,7 @@ class Member:
         # How many seconds a request may take.
         self.timeout = 20.0
 
-    def identity(self, cluster: list["Member"]) -> list[str]:
+    def identity(self, cluster: list[Member]) -> list[str]:
         """The flags that a start and a restore share."""
         return [
             f"--name={self.name}",

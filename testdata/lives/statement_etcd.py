@@ -130,7 +130,7 @@ def last_words(log: str) -> str:
         line = ": ".join(
             str(entry[it]) for it in ("msg", "error", "panic") if it in entry
         )
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         line = re.sub(r"^[\d/-]+ [\d:.]+ \w \| ", "", line)
     return line[:220]
 

@@ -42,7 +42,7 @@ class Written:
     history: dict[tuple[str, int], Pair | None]
 
     @staticmethod
-    def until(last: Moment) -> "Written":
+    def until(last: Moment) -> Written:
         keys: dict[str, Pair] = {}
         history: dict[tuple[str, int], Pair | None] = {}
         for moment in last.lineage:

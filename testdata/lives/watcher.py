@@ -102,7 +102,7 @@ class Watcher(Client):
                     new = json.loads(line)["result"].get("events", [])
                     groups = itertools.groupby(new, lambda it: it["kv"]["mod_revision"])
                     events |= {int(revision): list(of) for revision, of in groups}
-            except (OSError, KeyError, ValueError, http.client.HTTPException):
+            except OSError, KeyError, ValueError, http.client.HTTPException:
                 time.sleep(0.1)  # The member is down, so the next one takes over.
             finally:
                 connection.close()

@@ -25,10 +25,10 @@ class Stored(NamedTuple):
     key: bytes
     value: bytes
 
-    def replaced(self, old: bytes, new: bytes) -> "Stored":
+    def replaced(self, old: bytes, new: bytes) -> Stored:
         return Stored(self.key.replace(old, new), self.value.replace(old, new))
 
-    def with_uid(self, number: int) -> "Stored":
+    def with_uid(self, number: int) -> Stored:
         """Changes the object's own uid, which precedes those of its owners."""
         value = UID.sub(
             lambda uid: (
@@ -39,7 +39,7 @@ class Stored(NamedTuple):
         )
         return Stored(self.key, value)
 
-    def in_namespace(self, number: int) -> "Stored":
+    def in_namespace(self, number: int) -> Stored:
         """Changes all uids alike, so that owner references stay valid."""
         key, value = self.replaced(NAMESPACE, b"n%03x" % number)
         return Stored(

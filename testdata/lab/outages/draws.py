@@ -111,7 +111,7 @@ class Outage:
     purge: Purge = "never"
 
     @staticmethod
-    def parse(text: str) -> "Outage":
+    def parse(text: str) -> Outage:
         pairs = (word.split("@") for word in text.split())
         return Outage(tuple((fault, int(n) - 1) for fault, n in pairs), drifts=True)
 
