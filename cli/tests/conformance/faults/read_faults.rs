@@ -41,7 +41,7 @@ const FAULTS: [(&str, Fault); 6] = [
 ];
 
 /// Cases that once had a defect at a few calls. A short run tries every call for them too.
-const ONCE_WRONG: [(&str, &str); 13] = [
+const ONCE_WRONG: [(&str, &str); 14] = [
     ("doctor in/data in/peer", "bad-map"),
     ("verify in/data --against-wal", "bad-maps"),
     ("doctor in/s.db", "bad-maps"),
@@ -53,6 +53,7 @@ const ONCE_WRONG: [(&str, &str); 13] = [
     ("keys in/s.db -w json", "shrink"),
     ("save in/s.db out/s.db", "shrink"),
     ("compact in/s.db out/s.db", "shrink"),
+    ("salvage in/data --output out/s.db", "shrink"),
     ("restore in/s.db --data-dir out/data", "shrink"),
     ("repair-membership in/learners out/data", "replace"),
 ];

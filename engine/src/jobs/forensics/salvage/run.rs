@@ -216,10 +216,6 @@ impl SalvageJob<'_> {
                 (file, SavedDb::filled(saved, filled), report.replaced_by(&replacement_report))
             }
         };
-        if let Some((_, raft_files)) = &wal_files {
-            // A WAL that could not be read, or has changed, may only look short or damaged.
-            raft_files.check()?;
-        }
 
         let is_replay_doubtful = match &wal_repair {
             Some(WalRepair::GapsFilledFromWal(filled)) => {
@@ -252,6 +248,12 @@ impl SalvageJob<'_> {
                 &reading,
                 progress,
             )?);
+        }
+        // A file that could not be read, or has changed, may only look short or damaged. The
+        // verification opened the files again, so it may also have seen other contents.
+        input.check()?;
+        if let Some((_, raft_files)) = &wal_files {
+            raft_files.check()?;
         }
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
