@@ -16,7 +16,7 @@ from costs.companions import (
     wait_for_base,
 )
 
-# These take no file as their input. `bench` measures itself, and benches/scripts/node measures a node.
+# These take no file as their input. `bench` measures itself.
 WITHOUT_INPUT = ["bench", "completion", "demo", "help", "man", "node", "version"]
 # These are other names of `save`, `status` and `restore`.
 ALIASES = ["snapshot"]

@@ -18,7 +18,7 @@ use crate::{
     keyspace::snapshot::{Digest, TRAILER},
 };
 
-/// The zstd level unless the caller chooses one. `benches/scripts/backups` compares the levels.
+/// The zstd level unless the caller chooses one. Higher levels take longer, and save little space on Kubernetes objects.
 pub const DEFAULT_LEVEL: i32 = 1;
 /// How many chunks each thread compresses in one wave.
 const CHUNKS_PER_THREAD: usize = 4;
