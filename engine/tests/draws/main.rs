@@ -1,6 +1,19 @@
 //! The danger: `recover` exits with 0, and its state lacks a write that an input shows.
 //!
-//! `testdata/lives/README.md` has the rules, and the variables that select draws.
+//! These tests run `recover` on files from the recordings in `testdata/lives`, and need no server. A recording is called a
+//! life, the state after one of its writes a moment, and a random test case a draw. `harness/judge.rs` has the rules.
+//!
+//! ```sh
+//! ETCDSNAP_TESTS=gate cargo test --config .ci/optimised.toml --workspace --all-features --test draws -- --nocapture
+//! ```
+//!
+//! | variable | effect |
+//! | --- | --- |
+//! | `ETCDSNAP_DRAWS=N` | Runs N draws. |
+//! | `ETCDSNAP_DRAW_SEED=S` | Runs only the draw with seed S. With `ETCDSNAP_DRAWS`, S is the first seed. |
+//! | `ETCDSNAP_DRAW_KEEP=DIR` | Saves the inputs of each draw in a new folder in `DIR`. `packed::` ignores it. |
+//! | `ETCDSNAP_DRAW_ONLY='kubernetes Stale'` | Runs a draw of mixed inputs only if its description has all these words. |
+//! | `ETCDSNAP_LONG=1` | Runs thousands of draws. |
 
 mod all_copies_damaged;
 #[path = "../it/answers.rs"]

@@ -1,4 +1,18 @@
 //! The danger: `recover` raises an alarm on an ordinary night, and people learn to ignore exit 1.
+//!
+//! A night has one to three data dirs that were copied from the Kubernetes cluster at the same time, and perhaps the old data
+//! dir of a removed member. It may also have one of the last eight backups, the backup of the last restore, or a folder with
+//! all backups so far, which lacks the newest in one of four cases. A db is only damaged if another data dir is intact, or if a
+//! WAL has every entry since the backup or since the cluster was bootstrapped.
+//!
+//! With exit 0, the result must be exactly the recorded state. At most 1 of 100 nights may have a false alarm or a refusal.
+//! If nothing shows that the newest backup and the data dirs have one timeline, `recover` may exit with 1, but must still
+//! recover the right data. Each of these shows it:
+//!
+//! - The data dirs list each member of the backup as present or removed, because there was no restore since.
+//! - The cluster was restored from a later backup.
+//! - The WALs have every write since the backup.
+//! - An intact db has not been compacted beyond the backup's revision.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 use std::{

@@ -1,4 +1,6 @@
 //! The danger: a log on a backup that stays compressed gives another data dir than on the plain backup.
+//!
+//! The later WALs have lost their dbs. Both forms of the backup must give the same records.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 use std::{

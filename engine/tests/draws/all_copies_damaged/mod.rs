@@ -1,4 +1,8 @@
 //! The dangers: every copy is damaged, and `recover` loses what survives somewhere, or exits with 0 for a state that never was.
+//!
+//! A draw overwrites 1 to 20 pages or sectors of every db and WAL, and runs `recover --salvage`. With exit 0, the result must be
+//! a recorded state with the writes of every intact WAL entry and db commit. If all data has survived, the result must match
+//! the clients' record in 99 of 100 draws.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod damage;

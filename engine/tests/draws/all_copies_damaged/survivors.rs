@@ -1,4 +1,12 @@
 //! Compares the files before and after their damage, to tell what survives somewhere.
+//!
+//! All data has survived if all of these hold:
+//!
+//! - In at least one db, the meta pages and the small buckets are intact.
+//! - Each record of that db is intact in some db, or intact WAL entries rebuild it from an intact record of the same key or
+//!   from the creation of the key.
+//! - Each later entry is intact in some WAL.
+//! - If the last put of a deleted key has survived, so has the deletion, or two intact neighbours prove that the put was removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

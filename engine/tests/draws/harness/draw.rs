@@ -1,4 +1,18 @@
 //! Picks a handful of the inputs of a life, and damages some.
+//!
+//! The description of a draw names these changes:
+//!
+//! | notation | change |
+//! | --- | --- |
+//! | `Lost`, `Cut`, `Page`, `Bit` | A file is deleted or truncated, a page is zeroed, or a bit is flipped. |
+//! | `Stale` | A page of a db or WAL has its content from an earlier copy of the file, or from a freed version of the leaf. |
+//! | `mv:OLD>NEW` | `member`, `snap`, `wal`, the db or a segment is renamed or moved within the data dir. |
+//! | `cp:OLD>NEW` | A backup, or a part of an older or newer data dir, is copied into the preceding data dir of the list. |
+//! | `tar`, `tar.gz` | The input is in a tar file. |
+//! | `chmodMODE:PATH` | A file or directory is unreadable. |
+//!
+//! `[07/m1-killed h1 wal:Cut(4096) #60r51 db #59r50]` is a data dir from after one restore, forced start or empty start (`h1`).
+//! Its WAL is truncated at byte 4096. It still shows moment 60 at revision 51, while its db alone has moment 59.
 
 use std::{
     borrow::Cow,

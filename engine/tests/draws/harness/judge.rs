@@ -1,4 +1,16 @@
 //! The rules: compares an outcome with what the drawn inputs show.
+//!
+//! A wrong item is only tolerated if no input can determine the right one:
+//!
+//! - A flipped bit has changed a record of a db without a SHA-256, and no intact db or WAL has that record.
+//! - A db with a stale page is readable and has no gap in its revisions, and no other input contradicts the wrong items. An
+//!   intact db or a WAL entry with an item's last change does so, if each later write is in a WAL or in the stale db's history.
+//!
+//! The result may also lack writes that a restore has discarded, if the inputs include a later backup or continuous archive.
+//! That only holds for writes in a nested copy, or in an earlier run of the archiver.
+//!
+//! The engine's unit test `sabotaged::` runs the same draws with broken rules that choose the oldest input. It shows that the
+//! independent check in `ledger` is enough to prevent a false report of success.
 
 use std::{collections::BTreeSet, path::PathBuf};
 

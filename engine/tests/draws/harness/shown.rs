@@ -3,6 +3,13 @@
 //! A file that is gone shows nothing, and a log shows its intact entries. A damaged db, backup or part of an archive counts
 //! as it was: it is there and its damage can be seen, so nothing can prove that an older state contains it. So does a
 //! part that is renamed, packed or unreadable.
+//!
+//! - An empty db in a data dir counts as gone.
+//! - An entry is intact if its record and the one before it are, also after a damaged region, and also if a forced start
+//!   has overridden it.
+//! - A db without a SHA-256 that has a damaged meta page shows the state of its other meta page.
+//! - A db whose stale page leads to a whole earlier state shows that state. In a data dir, its consistent index must be the
+//!   earlier one too.
 
 use std::{collections::BTreeSet, ops::Range, path::Path};
 

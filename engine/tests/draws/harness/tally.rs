@@ -5,15 +5,24 @@ use std::{collections::BTreeMap, fmt};
 /// The kinds of failure. The first four are wrong exits with 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
+    /// The result is a recorded state, but an input shows a write that it lacks.
     LacksWrites,
+    /// No recorded state has these keys, versions, leases, users, roles and setting of authentication.
     StateThatNeverWas,
+    /// The inputs have writes of two diverged timelines.
     TwoHistories,
+    /// The bumped revision is lower than one that an input shows.
     RevisionWentBack,
+    /// The recovered data is complete, but cannot be saved.
     NotWritten,
     Panic,
+    /// With the inputs in reverse order, the exit code, the revision or the data differs.
     OrderMatters,
+    /// With an input in a tar file, the exit code, the revision or the data differs.
     PackingMatters,
+    /// The exit code is 0, but the result lacks a write that is recovered without the first input.
     WorseWithMore,
+    /// The exit code is not 0, although all inputs are intact and from the first timeline of a small life.
     FalseAlarm,
 }
 
