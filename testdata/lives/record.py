@@ -1,22 +1,31 @@
-"""Lets real servers live a life, and packs every file on the way with the record.
+"""Records the small lives: real servers follow a plot, and every file on the way is kept.
 
-python3 -B testdata/lives/record.py PEERS ETCDSNAP NAME...
+- A `calm` plot has one timeline, with crashes, compactions and purged WALs.
+- A `rough` plot also has restores with the old token, --force-new-cluster, and a start
+  on an empty data dir.
+- In a `forced` plot, --force-new-cluster overrides an acknowledged write.
 """
 
-import json
+import random
 import shutil
-import struct
-import subprocess
-import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, Signals
 from typing import Any
 
-from clients import Client
-from servers import PASSWORD, Member, encoded, wait_for
+from harness.bbolt import DB, Db
+from harness.client import PASSWORD, Client
+from harness.cluster import Cluster, Member
+from harness.peers import Programs
+from harness.program import run
+from harness.recording import Recording, argument_parser
+from harness.state import Moment, encoded
+from harness.wal import segments_of
 
-# The number of members, and the steps: methods of Life, or else of Client.
+# It is rewritten but never deleted, so that one key lives through a whole timeline.
+ANCHOR = "/anchor"
+# The number of members, and the steps: methods of Life, or else of Workload.
 PLOTS = {
     "calm1": (
         1,
@@ -55,27 +64,124 @@ PLOTS = {
 }
 
 
-def run(*command: str | Path) -> None:
-    done = subprocess.run(command, capture_output=True, check=False)
-    assert done.returncode == 0, done
+class Workload:
+    """The only writer. It records what the server shows after each request."""
 
+    def __init__(self, seed: str, client: Client, recording: Recording) -> None:
+        self.rng, self.client = random.Random(seed), client
+        self.recording, self.history = recording, recording.history
 
-def pack(folder: Path, name: str) -> None:
-    packed = Path(__file__).with_name(f"{name}.tar.zst")
-    neutral = ["--sort=name", "--mtime=@0", "--owner=0", "--group=0"]
-    run("tar", "-I", "zstd -15 --long=25", "-cf", packed, *neutral, "-C", folder, ".")
+    def observe(self) -> Moment:
+        return replace(self.client.observe(), access=self.client.access())
+
+    def send(self, path: str, **body: Any) -> None:
+        term, before = self.client.position()
+        self.client.call(path, **body)
+        if path in ("auth/enable", "auth/disable"):
+            self.client.sign_in()
+        else:
+            assert self.client.position() == (term, before + 1), "another entry"
+        now, seen = self.history.now, self.client.observe()
+        # Reading the users and roles leaves entries in the log.
+        access = self.client.access() if path.startswith("auth/") else now.access
+        if not now.is_like(seen := replace(seen, access=access)):
+            self.history.append(seen, entry=(self.recording.log, term, before + 1))
+
+    def named(self, kind: str) -> list[str]:
+        items = (item.partition(" ") for item in sorted(self.history.now.state()))
+        return [name for of, _, name in items if of == kind and name != "root"]
+
+    def key(self) -> str:
+        return f"/{self.rng.choice('abcd')}/{self.rng.randrange(8)}"
+
+    def putting(self, key: str) -> dict[str, str]:
+        # The long values spread the records over several pages.
+        long = f"{self.rng.randrange(1000):03}-" * 60
+        value = self.rng.choice(["on", "on", "off", long, long])
+        put = {"key": encoded(key), "value": encoded(value)}
+        if key != ANCHOR and self.named("lease") and self.rng.random() < 0.2:
+            put["lease"] = self.rng.choice(self.named("lease"))
+        return put
+
+    def put(self) -> None:
+        is_due = ANCHOR not in self.named("key") or self.rng.random() < 0.1
+        self.send("kv/put", **self.putting(ANCHOR if is_due else self.key()))
+
+    def repeat(self) -> None:
+        """A write that every history has."""
+        self.send("kv/put", key=encoded("/leader"), value=encoded("me"))
+
+    def delete(self) -> None:
+        self.send("kv/deleterange", key=encoded(self.key()))
+
+    def delete_range(self) -> None:
+        live = [key for key in self.named("key") if key[2] == "/"]
+        folder = self.rng.choice(live or ["/a"])[:2]
+        start, end = encoded(f"{folder}/"), encoded(f"{folder}0")
+        self.send("kv/deleterange", key=start, range_end=end)
+
+    def transact(self) -> None:
+        key = self.key()
+        kvs = self.client.call("kv/range", key=encoded(key)).get("kvs", [{}])
+        seen = int(kvs[0].get("mod_revision", 0)) + (self.rng.random() < 0.25)
+        self.send(
+            "kv/txn",
+            compare=[{"key": encoded(key), "target": "MOD", "mod_revision": seen}],
+            success=[{"request_put": self.putting(it)} for it in (key, "/last")],
+            failure=[{"request_delete_range": {"key": encoded("/last")}}],
+        )
+
+    def lease(self) -> None:
+        if len(self.named("lease")) > self.rng.randrange(1, 3):
+            self.send("lease/revoke", ID=self.rng.choice(self.named("lease")))
+        else:
+            self.send("lease/grant", ID=self.rng.randrange(1, 10**6), TTL=86400)
+
+    def user(self) -> None:
+        users, roles = self.named("user"), self.named("role")
+        new, kind = len(self.history.moments), self.rng.randrange(4)
+        if not roles:
+            self.send("auth/role/add", name=f"r{new}")
+        elif len(users) > 2:
+            self.send("auth/user/delete", name=users[0])
+        elif kind == 0:
+            permission = {"key": encoded(f"/{new}")}
+            self.send("auth/role/grant", name=roles[0], perm=permission)
+        elif kind == 1 and users and not self.history.now.state()[f"user {users[-1]}"]:
+            self.send("auth/user/grant", user=users[-1], role=roles[0])
+        else:
+            # A replay of 3.4's log would spend most of a draw on hashing passwords.
+            self.send("auth/user/add", name=f"u{new}", options={"no_password": True})
+
+    def switch_auth(self) -> None:
+        if "user root" not in self.history.now.state():
+            self.send("auth/user/add", name="root", password=PASSWORD)
+            self.send("auth/role/add", name="root")
+            self.send("auth/user/grant", user="root", role="root")
+        self.send("auth/disable" if self.client.token else "auth/enable")
+
+    def compact(self) -> None:
+        revision = self.history.now.revision - self.rng.randrange(3)
+        self.client.compact(revision)
+
+    def write(self) -> None:
+        """Sends some requests of all kinds."""
+        kinds = [self.put] * 12 + [self.transact] * 4 + [self.repeat, self.delete] * 2
+        kinds += [self.lease, self.lease, self.user, self.delete_range]
+        self.put()
+        for _ in range(self.rng.randrange(12, 28)):
+            self.rng.choice(kinds)()
+        self.put()
 
 
 def trimmed(path: Path) -> bytes:
-    """The file without the space that the server allocated in advance."""
+    """The file without the space that etcd allocates in advance. The tests add it again."""
     with path.open("rb") as file:
         data = file.read(1 << 20)
     if path.suffix == ".wal":
         data = data.rstrip(b"\0")
     elif path.name == "db":
-        (page,) = struct.unpack_from("<I", data, 24)
-        marks = (struct.unpack_from("<Q", data, meta + 56)[0] for meta in (0, page))
-        data = data[: max(marks) * page]
+        data = data[: Db(path).size]
     assert len(data) < 1_000_000, f"{path} is too large"
     return data
 
@@ -83,62 +189,39 @@ def trimmed(path: Path) -> bytes:
 class Life:
     """A cluster, what happens to it, and the files that it leaves."""
 
-    def __init__(self, name: str, peers: Path, etcdsnap: str, work: Path) -> None:
+    def __init__(self, name: str, programs: Programs, work: Path) -> None:
         plot, line = name.split("-")
         size, self.steps = PLOTS[plot]
-        self.tools, self.is_34 = peers / f"etcd-3.{line[1:]}", line == "34"
-        self.etcdsnap, self.work, self.out = etcdsnap, work, work / "out"
-        self.all = [Member(f"m{n + 1}", work) for n in range(size)]
-        self.members, self.behind = self.all, self.all[0]
-        self.client = Client(name, self.all[0])
-        self.history = 0
+        self.etcdsnap, self.work, self.is_34 = programs.etcdsnap, work, line == "34"
+        release = programs.release(f"etcd-3.{line[1:]}")
+        self.cluster = Cluster.named(release, work, [f"m{n + 1}" for n in range(size)])
+        self.all = self.cluster.members
+        self.leader = self.behind = self.cluster.first
+        self.recording = Recording(work / "out")
+        self.history, self.keep = self.recording.history, self.recording.add_input
+        self.workload = Workload(name, self.leader.client, self.recording)
+        self.rng = self.workload.rng
         self.intervals = ["100ms", "1h"]
-        self.inputs: list[dict[str, Any]] = []
-        self.backups: list[tuple[Path, int]] = []
+        self.backups: list[tuple[Path, Moment]] = []
         self.archived: dict[str, int] = {}
 
-    def tool(self, name: str) -> str:
-        path = self.tools / name
-        # 3.4 may be the system's package.
-        return name if self.is_34 and not path.exists() else str(path)
-
-    def connection(self) -> list[str]:
-        member = self.client.member
-        user = [f"--user=root:{PASSWORD}"] if member.token else []
-        return [f"--endpoints=http://{member.client}", *user]
-
-    def keep(self, kind: str, name: str, **more: Any) -> Path:
-        """Each input has its own folder, because the engine looks beside a path."""
-        path = f"{len(self.inputs):02}/{name}"
-        when = {"moment": self.client.now, "log": self.client.log}
-        self.inputs.append(
-            {"path": path, "kind": kind, "history": self.history} | when | more
-        )
-        (self.out / path).parent.mkdir(parents=True)
-        return self.out / path
-
     def launch(self, *flags: str) -> None:
-        for member in self.members:
+        for member in self.cluster.members:
             # A backend that rarely commits leaves a db far behind its log.
-            interval = self.client.rng.choice(self.intervals)
-            own = [
-                *member.identity(self.members),
-                f"--backend-batch-interval={interval}",
-            ]
-            member.start(self.tool("etcd"), [*own, *flags])
-        for member in self.members:
-            wait_for(f"the start of {member.name}", member.is_ready)
-        self.client.member = next(it for it in self.members if it.is_leader())
+            interval = f"--backend-batch-interval={self.rng.choice(self.intervals)}"
+            self.cluster.launch(member, interval, *flags)
+        self.cluster.await_ready()
+        self.leader = self.cluster.leader()
+        self.workload.client = self.leader.client
 
     def start(self) -> None:
         self.launch()
-        now = self.client.moment
-        assert self.client.observe() == (now.revision, now.state)
+        assert self.history.now.is_like(self.workload.observe())
 
     def end(self, members: list[Member], how: Signals, word: str) -> None:
         # The leader is last, so that no election follows.
         running = [it for it in members if it.process]
-        for member in sorted(running, key=lambda it: it is self.client.member):
+        for member in sorted(running, key=lambda it: it is self.leader):
             member.stop(how)
         for member in running:
             copy = self.keep("dir", f"{member.name}-{word}")
@@ -147,63 +230,44 @@ class Life:
                     target = copy / path.relative_to(member.dir)
                     target.parent.mkdir(parents=True, exist_ok=True)
                     target.write_bytes(trimmed(path))
-            if self.client.rng.random() < 0.25:
-                shutil.copy(copy / "member/snap/db", self.keep("db", "db"))
+            if self.rng.random() < 0.25:
+                shutil.copy(copy / DB, self.keep("db", "db"))
 
     def stop(self) -> None:
-        self.end(self.members, SIGTERM, "stopped")
+        self.end(self.cluster.members, SIGTERM, "stopped")
 
     def kill(self) -> None:
-        self.end(self.members, SIGKILL, "killed")
+        self.end(self.cluster.members, SIGKILL, "killed")
 
     def lag(self) -> None:
-        self.behind = next(it for it in self.members if it is not self.client.member)
-        self.end([self.behind], self.client.rng.choice([SIGKILL, SIGTERM]), "behind")
+        self.behind = self.cluster.others(self.leader)[0]
+        self.end([self.behind], self.rng.choice([SIGKILL, SIGTERM]), "behind")
 
     def backup(self) -> None:
         path = self.work / f"backup{len(self.backups)}.db"
-        run(self.tool("etcdctl"), *self.connection(), "snapshot", "save", path)
-        self.backups.append((path, self.client.now))
-        if self.client.rng.random() < 0.3:
-            run(self.etcdsnap, "save", path, self.keep("compressed", "backup.db.zst"))
+        self.leader.save(path)
+        self.backups.append((path, self.history.now))
+        if self.rng.random() < 0.3:
+            compressed = self.keep("compressed", "backup.db.zst")
+            run(self.etcdsnap, "save", path, compressed).checked()
         else:
             shutil.copy(path, self.keep("snapshot", "backup.db"))
 
     def archive(self) -> None:
         """Lets the archive catch up with the log, and keeps a copy of it."""
-        member, dest = self.client.member, self.work / "archive"
-        index = member.position()[1]
-
-        def new_parts() -> dict[str, int]:
-            paths = [*dest.glob("*/base-*.zst"), *dest.glob("*/log-*/[0-9]*.piece")]
-            last = {
-                str(it.relative_to(dest)): int(it.name.split("-")[1]) for it in paths
-            }
-            return {k: v for k, v in last.items() if k not in self.archived}
-
-        def has_caught_up() -> bool:
-            ends = (
-                dest / k.split("/")[0] for k, v in new_parts().items() if v >= index
-            )
-            return any(any(folder.glob("base-*.zst")) for folder in ends)
-
-        command = [self.etcdsnap, "archive", str(member.dir), str(dest)]
-        with (self.work / "archive.log").open("ab") as log:
-            writer = subprocess.Popen(
-                command + self.connection(), stdout=log, stderr=log
-            )
-        try:
-            wait_for("the archive", has_caught_up)
-        finally:
-            writer.terminate()
-            writer.wait()
+        dest = self.work / "archive"
+        parts = self.leader.archive(self.etcdsnap, dest)
         # The indexes of an older run may belong to another log.
         newest = max(dest.glob("etcdsnap1-run*")).name
-        assert all(part.startswith(newest) for part in new_parts()), new_parts()
-        self.archived |= {k: self.client.at_index(v) for k, v in new_parts().items()}
-        shutil.copytree(
-            dest, self.keep("archive", "archive", parts=dict(self.archived))
-        )
+        assert all(it.startswith(newest) for it in parts), parts
+        self.archived |= {k: self.moment_after(v).number for k, v in parts.items()}
+        kept = self.keep("archive", "archive", parts=dict(self.archived))
+        shutil.copytree(dest, kept)
+
+    def moment_after(self, index: int) -> Moment:
+        """The moment after this entry of the present log."""
+        lineage = reversed(self.history.now.lineage)
+        return next(it for it in lineage if not it.entry or it.entry[2] <= index)
 
     def new_archive(self) -> None:
         shutil.rmtree(self.work / "archive")
@@ -214,34 +278,27 @@ class Life:
         key = encoded("filler")
         never = {"key": key, "target": "VERSION", "version": 7}
         put = {"request_put": {"key": key, "value": encoded("x" * 1_400_000)}}
+        client = self.leader.client
         for _ in range(46):
-            self.client.member.call("kv/txn", compare=[never], success=[put])
-        full = self.client.member.position()[1]
-        while self.client.member.position()[1] < full + 35:
-            self.client.write()
-        for member in self.members:
+            client.call("kv/txn", compare=[never], success=[put])
+        full = client.position()[1]
+        while client.position()[1] < full + 35:
+            self.workload.write()
+        for member in self.cluster.members:
             if member.process:
-                member.sign_in()
-                old, _ = sorted(member.dir.glob("member/wal/*.wal"))
+                member.client.sign_in()
+                old, _ = segments_of(member.dir)
                 old.unlink()
-
-    def wipe(self) -> None:
-        self.history += 1
-        self.members = self.all
-        for member in self.members:
-            shutil.rmtree(member.dir)
 
     def restore(self, backup: int, bump: int) -> None:
         path, moment = self.backups[backup]
-        self.wipe()
-        tool = self.tool("etcdctl" if self.is_34 else "etcdutl")
-        if bump and self.is_34:
-            tool = self.etcdsnap  # etcdctl 3.4.23 cannot bump.
         flags = [f"--bump-revision={bump}", "--mark-compacted"] if bump else []
-        for member in self.members:
-            run(tool, "snapshot", "restore", path, *member.identity(self.all), *flags)
+        # etcdctl 3.4.23 cannot bump.
+        tool = self.etcdsnap if bump and self.is_34 else None
+        self.cluster.members = self.all
+        self.cluster.restore(path, *flags, tool=tool)
         self.launch()
-        self.client.begin_log(moment)
+        self.recording.begin_log(moment, self.workload.observe())
 
     def restore_newest(self) -> None:
         self.restore(-1, 0)
@@ -253,51 +310,51 @@ class Life:
         self.restore(-1, 3_000_000_000)
 
     def restore_older_bumped(self) -> None:
-        self.restore(-2, self.client.rng.choice([1000, 1_000_000_000]))
+        self.restore(-2, self.rng.choice([1000, 1_000_000_000]))
 
     def empty(self) -> None:
-        self.wipe()
+        self.cluster.members = self.all
+        self.cluster.wipe()
         self.launch()
-        self.client.begin_log(0)
+        self.recording.begin_log(self.history.empty, self.workload.observe())
 
     def force(self) -> None:
-        self.history += 1
-        self.members = [self.behind]
+        """Goes back to the moment from which the forced member continues."""
+        self.recording.timeline += 1
+        self.cluster.members = [self.behind]
         self.launch("--force-new-cluster")
-        self.client.go_back()
+        seen, lineage = self.workload.observe(), reversed(self.history.now.lineage)
+        self.history.now = next(it for it in lineage if it.is_like(seen))
+        term = (self.recording.log, self.leader.client.position()[0])
+        # Otherwise a term and an index would name two entries.
+        assert all(it.entry[:2] < term for it in self.history.moments if it.entry)
 
     def commit_rarely(self) -> None:
         self.intervals = ["1h"]
 
     def force_leader(self) -> None:
         """Overrides the last write, whose commit the killed leader had not stored."""
-        self.behind, last = self.client.member, self.client.now
+        self.behind, last = self.leader, self.history.now
         self.force()
-        assert self.client.now != last, "no write was overridden"
+        assert self.history.now is not last, "no write was overridden"
 
     def live(self) -> None:
-        try:
+        with self.cluster:
             for step in ["start", *self.steps.split()]:
-                getattr(self if hasattr(self, step) else self.client, step)()
-        finally:
-            for member in self.all:
-                member.stop(SIGKILL)
-        record = {"moments": self.client.record(), "inputs": self.inputs}
-        (self.out / "record.json").write_text(json.dumps(record))
+                getattr(self if hasattr(self, step) else self.workload, step)()
 
 
 def main() -> None:
-    if len(sys.argv) < 4:
-        sys.exit(__doc__)
-    peers, etcdsnap, *names = sys.argv[1:]
-    for name in names:
+    parser = argument_parser(__doc__)
+    parser.add_argument("names", nargs="+", help="a plot and a release, as calm1-35")
+    options = parser.parse_args()
+    for name in options.names:
         # After a failure, it stays with the servers' logs.
         work = Path(tempfile.mkdtemp(prefix=f"life-{name}-"))
-        life = Life(name, Path(peers), etcdsnap, work)
+        life = Life(name, Programs(options.peers, options.etcdsnap), work)
         life.live()
-        pack(life.out, name)
+        life.recording.pack(options.to / f"{name}.tar.zst")
         shutil.rmtree(work)
-        print(f"{name}: {len(life.client.moments)} moments, {len(life.inputs)} inputs")
 
 
 if __name__ == "__main__":

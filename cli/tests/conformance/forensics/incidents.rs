@@ -1,6 +1,6 @@
 //! What the commands say has happened is compared with an audit log, a watcher and the clients' answers.
 //!
-//! The judge is `testdata/lives/incidents.py`, which shares no code with the program.
+//! The judge is in `testdata/lives/incidents`, which shares no code with the program.
 
 use std::ops::RangeInclusive;
 use std::os::unix::fs::symlink;
@@ -60,9 +60,9 @@ fn link_kubernetes(dir: &Path) -> Result<()> {
 
 fn judge(dir: &Path, mode: &str, seeds: RangeInclusive<u32>) -> Result<()> {
     let seeds = seeds.map(|seed| seed.to_string()).collect::<Vec<_>>().join(" ");
-    let script = repository().join("testdata/lives/incidents.py");
+    let script = repository().join("testdata/lives/run.py");
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" {mode} {seeds} --keep incidents",
+        "python3 -B '{}' peers \"$PROGRAM\" incidents {mode} {seeds} --keep incidents",
         script.display()
     ))?;
     Ok(())

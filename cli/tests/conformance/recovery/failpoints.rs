@@ -1,6 +1,6 @@
 //! What the commands say after a crash at one of etcd's failpoints is compared with the restarted server and a watcher.
 //!
-//! The judge is `testdata/lives/failpoints.py`, which shares no code with the program.
+//! The judge is in `testdata/lives/failpoints`, which shares no code with the program.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -48,9 +48,9 @@ fn link_builds(dir: &Path) -> Result<()> {
 }
 
 fn judge(dir: &Path, mode: &str) -> Result<()> {
-    let script = repository().join("testdata/lives/failpoints.py");
+    let script = repository().join("testdata/lives/run.py");
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" {mode} --keep crashes",
+        "python3 -B '{}' peers \"$PROGRAM\" failpoints {mode} --keep crashes",
         script.display()
     ))?;
     Ok(())

@@ -1,6 +1,6 @@
 //! What the commands say about damaged files is compared with the damage, and with what a real etcd does.
 //!
-//! The judge is `testdata/lives/statements.py`, which shares no code with the program.
+//! The judge is in `testdata/lives/statements`, which shares no code with the program.
 
 use std::path::Path;
 
@@ -32,10 +32,10 @@ pub fn trials(suite: &mut Suite) {
 }
 
 fn judge(dir: &Path, seeds: &str) -> Result<()> {
-    let script = repository().join("testdata/lives/statements.py");
+    let script = repository().join("testdata/lives/run.py");
     link_peers(dir)?;
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" draws {seeds} --jobs 2 --members members --keep draws",
+        "python3 -B '{}' peers \"$PROGRAM\" statements draws {seeds} --jobs 2 --keep draws",
         script.display()
     ))?;
     Ok(())

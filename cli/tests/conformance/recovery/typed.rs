@@ -1,6 +1,6 @@
 //! After an outage, each printed command is typed, and its data is compared with the clients' own record.
 //!
-//! The judge is `testdata/lives/outages.py`, which shares no code with the program.
+//! The judge is in `testdata/lives/outages`, which shares no code with the program.
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
@@ -42,10 +42,10 @@ pub fn trials(suite: &mut Suite) {
 }
 
 fn judge(dir: &Path, mode: &str) -> Result<()> {
-    let script = repository().join("testdata/lives/outages.py");
+    let script = repository().join("testdata/lives/run.py");
     link_peers(dir)?;
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" {mode} --lives lives --keep nights",
+        "python3 -B '{}' peers \"$PROGRAM\" outages {mode} --keep outages",
         script.display()
     ))?;
     Ok(())

@@ -1,0 +1,12 @@
+"""Runs one of the campaigns. See README.md."""
+
+import sys
+
+import failpoints
+import incidents
+import outages
+import statements
+from harness.campaign import main
+
+if __name__ == "__main__":
+    sys.exit(main([outages, statements, failpoints, incidents]))
