@@ -1,4 +1,4 @@
-"""Runs a real etcd on the loopback interface. ETCDSNAP_PEERS says where the peers are."""
+"""Runs a real etcd on the loopback interface."""
 
 import base64
 import http.client
@@ -6,25 +6,26 @@ import json
 import os
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-PEERS = Path(os.environ.get("ETCDSNAP_PEERS", ROOT / "target/peers")).resolve()
+from prerequisites import PEERS, ROOT, fail
+
 # The first release makes the inputs, and the second one is measured.
 WRITING_ETCD = PEERS / "etcd-3.6"
 ETCD = PEERS / "etcd-3.7"
+# What `etcd`, `etcdctl` and `load` below run to make an input.
+LOADING_PEERS = [WRITING_ETCD / "etcd", ETCD / "etcdctl", ETCD / "load"]
 
 
-def free_url() -> str:
+def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        return f"http://127.0.0.1:{server.getsockname()[1]}"
+        return int(server.getsockname()[1])
 
 
-CLIENT, PEER = free_url(), free_url()
+CLIENT, PEER = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
 MEMBER = f"--initial-advertise-peer-urls {PEER} --initial-cluster default={PEER}"
 
 
@@ -48,11 +49,11 @@ def fill_first_segment() -> None:
     put = {"key": "aw==", "value": base64.b64encode(bytes(1_000_000)).decode()}
     for _ in range(65):
         if not is_acknowledged("/v3/kv/txn", {"failure": [{"requestPut": put}]}):
-            sys.exit("etcd refused a transaction")
+            fail("etcd refused a transaction")
 
 
 @contextmanager
-def etcd(flags: str, release: Path = WRITING_ETCD) -> Iterator[None]:
+def etcd(flags: str, release: Path = WRITING_ETCD) -> Iterator[subprocess.Popen[bytes]]:
     """Enters once the server has taken a write, and kills it at the end."""
     flags += f" {MEMBER} --listen-peer-urls {PEER} --log-level fatal --quota-backend-bytes {32 << 30}"
     flags += f" --listen-client-urls {CLIENT} --advertise-client-urls {CLIENT}"
@@ -60,9 +61,9 @@ def etcd(flags: str, release: Path = WRITING_ETCD) -> Iterator[None]:
         try:
             while not takes_a_write():
                 if server.poll() is not None:
-                    sys.exit(f"etcd {flags}: exit code {server.returncode}")
+                    fail(f"`etcd {flags}` exited with code {server.returncode}")
                 time.sleep(0.02)
-            yield
+            yield server
         finally:
             server.kill()
 
@@ -78,5 +79,14 @@ def etcdctl(words: str) -> str:
 def load(keys: int) -> None:
     """Two puts for each key, and then a compaction at 60% of them."""
     words = f"-endpoint {CLIENT} -keys {keys} -revisions {2 * keys} -only-puts"
-    call(PEERS / "etcd-3.7/load", words)
+    call(ETCD / "load", words)
     etcdctl(f"compact {2 * keys * 6 // 10} --physical")
+
+
+def go(verb: str, *words: Path | str) -> None:
+    """Builds or runs a helper program with the flags of the peers, to share Go's build cache."""
+    subprocess.check_call(
+        ["go", verb, "-trimpath", *words],
+        cwd=ROOT / "testdata/peers/etcd-3.7",
+        env=os.environ | {"CGO_ENABLED": "0"},
+    )

@@ -18,7 +18,8 @@ class Case(NamedTuple):
     # A first word of `Kv` names a call of the library instead.
     words: str
     # A pattern that proves that the command did its work. `{revision}` and `{keys}` are what etcdutl
-    # reports for the store. Without a pattern, the size of the output must grow with the store.
+    # reports for the store, and `{backups}` is the number of files of `many_backups`. Without a pattern,
+    # the size of the output must grow with the store.
     shows: str | None = None
     exit_code: int = 0
     # Provides what the command needs besides the store, such as a running etcd.

@@ -23,6 +23,7 @@ ALIASES = ["snapshot"]
 
 REVISION = r"\b{revision}\b"
 KEYS = r"\b{keys}\b"
+ROW_FOR_EACH_BACKUP = r"(.*etcd-snapshot-.*\n){{{backups}}}"
 DECRYPT = "--encryption-config encryption.json"
 POD_YAML = "kube get plain.db pods -A -o yaml"
 
@@ -113,10 +114,14 @@ PODS = [
         "etcd-snapshot",
         setup=few_backups,
     ),
-    Case("verify scratch/backups", REVISION, setup=few_backups),
+    Case("verify scratch/backups", "5 backups are intact", setup=few_backups),
     Case("recover scratch/backups --output out/recovered.db", setup=few_backups),
-    Case("list scratch/backups", setup=many_backups),
-    Case("prune scratch/backups --keep-last 3 --dry-run", setup=many_backups),
+    Case("list scratch/backups", ROW_FOR_EACH_BACKUP, setup=many_backups),
+    Case(
+        "prune scratch/backups --keep-last 3 --dry-run",
+        ROW_FOR_EACH_BACKUP,
+        setup=many_backups,
+    ),
     Case("explain scratch/etcd.log", "crc mismatch", setup=etcd_log),
     Case(
         f"put-back plain.db --prefix /registry/pods/ {ENDPOINTS} --bypass-api-server --dry-run",

@@ -8,12 +8,15 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from real_etcd import CLIENT, ETCD, MEMBER, PEERS, call, etcd, free_url
+from prerequisites import PEERS
+from real_etcd import CLIENT, ETCD, MEMBER, call, etcd, free_port
 
 from costs.case import COMPRESSED, DATA_DIR, PLAIN
 
-SERVE_ADDRESS = free_url().removeprefix("http://")
-KUBERNETES = PEERS / "kube-1.34"
+SERVE_ADDRESS = f"127.0.0.1:{free_port()}"
+# Without micromamba, testdata/peers/build installs only the second of these releases.
+KUBE_RELEASES = [PEERS / "kube-1.34", PEERS / "kube-1.36"]
+KUBERNETES = next(filter(Path.exists, KUBE_RELEASES), KUBE_RELEASES[0])
 ENDPOINTS = f"--endpoints {CLIENT}"
 OUTPUT = Path("output")
 START_SECONDS = 300
@@ -35,10 +38,14 @@ def few_backups(_program: Path) -> Iterator[None]:
     yield
 
 
+def many_backups_count() -> int:
+    """Their number grows with the store."""
+    return Path(PLAIN).stat().st_size // 100_000
+
+
 @contextmanager
 def many_backups(_program: Path) -> Iterator[None]:
-    """Their number grows with the store."""
-    link_backups(Path(PLAIN).stat().st_size // 100_000)
+    link_backups(many_backups_count())
     yield
 
 

@@ -4,7 +4,6 @@ import math
 import mmap
 import os
 import re
-import select
 import shutil
 import signal
 import subprocess
@@ -16,7 +15,7 @@ from pathlib import Path
 from threading import Thread
 from typing import NamedTuple
 
-from phases import cpu_seconds, measure_phase
+from processes import anonymous_bytes, measure_phases, run_timed
 
 from costs.case import PLAIN, Case
 from costs.companions import OUTPUT
@@ -46,12 +45,6 @@ class Failure(Exception):
     """A command did not do what it is measured for."""
 
 
-def sample_memory(pid: int) -> int:
-    """A process that has just exited has no such line."""
-    found = re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
-    return int(found[1]) * 1024 if found else 0
-
-
 def start_client(case: Case) -> Future[bytes]:
     """Its thread does not keep the benchmark alive if the command fails."""
     received: Future[bytes] = Future()
@@ -67,35 +60,27 @@ def start_client(case: Case) -> Future[bytes]:
 
 
 def run_command(program: Path, case: Case) -> Cost:
-    start, peak = time.perf_counter(), 0
-    with (
-        OUTPUT.open("wb") as output,
-        subprocess.Popen(
-            [program, *case.words.split()],
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-        ) as child,
-    ):
-        received, ended = start_client(case), os.pidfd_open(child.pid)
-        is_stopping = False
-        while not select.select([ended], [], [], SAMPLE_SECONDS)[0]:
-            peak = max(peak, sample_memory(child.pid))
-            if case.client and received.done() and not is_stopping:
-                os.kill(child.pid, signal.SIGTERM)
-                is_stopping = True
-        os.close(ended)
-        # The clock stays readable until the process is reaped. It leaves out a kube-apiserver.
-        cpu, wall = cpu_seconds(child.pid), time.perf_counter() - start
+    # The client must not find the output of the previous case.
+    OUTPUT.write_bytes(b"")
+    received, peak, is_stopping = start_client(case), 0, False
 
-    if child.returncode != case.exit_code:
-        raise Failure(f"the exit code is {child.returncode}, not {case.exit_code}")
+    def sample(pid: int) -> None:
+        nonlocal peak, is_stopping
+        peak = max(peak, anonymous_bytes(pid))
+        if case.client and received.done() and not is_stopping:
+            os.kill(pid, signal.SIGTERM)
+            is_stopping = True
+
+    run = run_timed([program, *case.words.split()], OUTPUT, sample, SAMPLE_SECONDS)
+
+    if run.exit_code != case.exit_code:
+        raise Failure(f"the exit code is {run.exit_code}, not {case.exit_code}")
     if case.client and not is_stopping:
         raise Failure("it exited before its client had finished")
     if received.exception():
         raise Failure(f"its client has failed: {received.exception()!r}")
     size = OUTPUT.stat().st_size + written_bytes() + len(received.result())
-    return Cost(cpu, peak, size, wall)
+    return Cost(run.cpu_seconds, peak, size, run.wall_seconds)
 
 
 def written_bytes() -> int:
@@ -121,14 +106,7 @@ def call_library(build: Build, case: Case) -> Cost:
         )
         arguments, phases = [snapshot, "scratch/keys"], PHASES.index(call) + 1
 
-    pipe = subprocess.PIPE
-    with subprocess.Popen(
-        [build.kv_reads, *arguments], stdin=pipe, stdout=pipe, bufsize=0
-    ) as child:
-        assert child.stdout
-        child.stdout.readline()
-        costs = [measure_phase(child) for _ in range(phases)]
-        child.kill()
+    costs = measure_phases([build.kv_reads, *arguments], phases)
     OUTPUT.write_text(f"{costs[-1].value_bytes} bytes\n")
     return Cost(*costs[-1])
 

@@ -28,15 +28,23 @@ def most_wall_seconds(cost: Cost, verify: Cost) -> float:
     )
 
 
-def exceeded_limits(case: Case, costs: dict[str, Costs]) -> list[str]:
-    usual, cost = costs[case.words]
-    if math.isnan(costs[case.words].growth):
-        return ["FAILED"]
+def failure(case: Case, costs: Costs) -> str | None:
+    """The mark of a command that did not do its work."""
+    usual, large = costs
+    if math.isnan(costs.growth):
+        return "FAILED"
     if not (
-        case.shows or 0 < usual.output_bytes * LEAST_OUTPUT_GROWTH <= cost.output_bytes
+        case.shows or 0 < usual.output_bytes * LEAST_OUTPUT_GROWTH <= large.output_bytes
     ):
-        return ["FAILED: its output does not grow"]
+        return "FAILED: its output does not grow"
+    return None
 
+
+def exceeded_limits(case: Case, costs: dict[str, Costs]) -> list[str]:
+    if mark := failure(case, costs[case.words]):
+        return [mark]
+
+    cost = costs[case.words].large
     exceeded = []
     if costs[case.words].growth > MOST_GROWTH:
         exceeded.append(f"a growth of {MOST_GROWTH}")

@@ -10,24 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from real_etcd import connect, fill_first_segment
+from wire import field
 
 NODES, LIVE_LEASES, CLIENTS = 100, 6, 32
-# These four are multiplied by the scale. At ten times, the writes fill five WAL segments, and the
-# compactions are those of a cluster with 33 writes a second.
-PODS, WRITES, WRITES_PER_COMPACTION, WRITES_PER_LEASE = 200, 12_400, 1000, 200
-
-
-def varint(value: int) -> bytes:
-    if value < 128:
-        return bytes([value])
-    return bytes([value & 127 | 128]) + varint(value >> 7)
-
-
-def field(number: int, value: bytes | str | int) -> bytes:
-    if isinstance(value, int):
-        return varint(number << 3) + varint(value)
-    data = value.encode() if isinstance(value, str) else value
-    return varint(number << 3 | 2) + varint(len(data)) + data
+# These four are multiplied by the size of the store in percent. At 1,000%, the writes fill five WAL
+# segments, and the compactions are those of a cluster with 33 writes a second.
+PODS, WRITES, WRITES_PER_COMPACTION, WRITES_PER_LEASE = 2, 124, 10, 2
 
 
 def stored(api_version: str, kind: str, body: bytes) -> bytes:
@@ -54,8 +42,8 @@ def text(data: bytes | str) -> str:
 class Writer:
     """Half of its writes are Pods of 4 KB. The others are Leases and Events."""
 
-    def __init__(self, scale: int) -> None:
-        self.thread, self.scale = threading.local(), scale
+    def __init__(self, percent: int) -> None:
+        self.thread, self.percent = threading.local(), percent
         self.rng, self.start = random.Random(1), int(time.time())
         self.revisions: dict[str, int] = {}
         self.revision = self.mark = 0
@@ -120,14 +108,14 @@ class Writer:
     def found(self, clients: ThreadPoolExecutor) -> None:
         body = metadata("", "default", self.start)
         self.put("/registry/namespaces/default", stored("v1", "Namespace", body))
-        list(clients.map(self.pod, range(PODS * self.scale)))
+        list(clients.map(self.pod, range(PODS * self.percent)))
 
     def maintain(self, writes: int) -> None:
         """Replaces the oldest lease, and compacts at the revision of the previous compaction."""
         self.leases.append(self.call("lease/grant", TTL=86400)["ID"])
         if len(self.leases) > LIVE_LEASES:
             self.call("lease/revoke", ID=self.leases.pop(0))
-        if writes % (WRITES_PER_COMPACTION * self.scale) == 0:
+        if writes % (WRITES_PER_COMPACTION * self.percent) == 0:
             if self.mark:
                 self.call("kv/compaction", revision=self.mark, physical=True)
             self.mark = self.revision
@@ -135,21 +123,21 @@ class Writer:
     def write(self, number: int) -> None:
         draw = self.rng.random()
         if draw < 0.5:
-            self.pod(self.rng.randrange(PODS * self.scale))
+            self.pod(self.rng.randrange(PODS * self.percent))
         elif draw < 0.9:
             self.node_lease()
         else:
             self.event(number)
 
 
-def fill_member(data_dir: Path, scale: int) -> None:
+def fill_member(data_dir: Path, percent: int) -> None:
     """Returns once etcd has purged the first segment of its WAL."""
     first = min(data_dir.glob("member/wal/*.wal"))
-    writer, step = Writer(scale), WRITES_PER_LEASE * scale
+    writer, step = Writer(percent), WRITES_PER_LEASE * percent
     with ThreadPoolExecutor(CLIENTS) as clients:
         writer.found(clients)
         fill_first_segment()
-        for writes in range(0, WRITES * scale, step):
+        for writes in range(0, WRITES * percent, step):
             writer.maintain(writes)
             list(clients.map(writer.write, range(writes, writes + step)))
     while first.exists():
