@@ -63,13 +63,20 @@ fn private_key_lines(word: &str) -> impl Iterator<Item = &str> {
 /// Finds an age identity in `word`, and returns it with the rest of the word. Ignores names like
 /// `age-secret-key-1.txt`.
 pub(super) fn identity_in(word: &str) -> Option<&str> {
-    const START: &str = "AGE-SECRET-KEY-1";
     let capitals = word.to_ascii_uppercase();
-    let has_key = |index: &usize| {
-        let key = word.as_bytes().get(index + START.len()..).and_then(<[u8]>::first_chunk::<8>);
+    let mut starts = capitals.match_indices("AGE-").map(|(index, _)| index);
+    word.get(starts.find(|index| begins_with_identity(&capitals[*index..]))?..)
+}
+
+/// Whether `capitals` begins with an identity of any kind. The key follows a `1`, and the name of
+/// its kind may precede that, as in `AGE-SECRET-KEY-PQ-1…` or `AGE-PLUGIN-YUBIKEY-1…`.
+fn begins_with_identity(capitals: &str) -> bool {
+    let is_key = |part: &str| {
+        let key = part.strip_prefix('1').and_then(|key| key.as_bytes().first_chunk::<8>());
         key.is_some_and(|key| key.iter().all(u8::is_ascii_alphanumeric))
     };
-    word.get(capitals.match_indices(START).map(|(index, _)| index).find(has_key)?..)
+    let rest = capitals.strip_prefix("AGE-SECRET-KEY-").or(capitals.strip_prefix("AGE-PLUGIN-"));
+    rest.is_some_and(|rest| rest.split('-').take(2).any(is_key))
 }
 
 fn process_arguments() -> impl Iterator<Item = String> {

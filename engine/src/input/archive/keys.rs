@@ -21,7 +21,11 @@ use super::{
     unpacking::BadBlock,
     work_factor,
 };
-use crate::{base::edited, input::container::ReadAt, keyspace::snapshot::Digest};
+use crate::{
+    base::{edited, finding::joined_with_and},
+    input::container::ReadAt,
+    keyspace::snapshot::Digest,
+};
 
 type Identity = Arc<dyn age::Identity + Send + Sync>;
 type Recipient = Arc<dyn age::Recipient + Send + Sync>;
@@ -147,23 +151,38 @@ impl Recipients {
     /// `ssh-rsa …`. Any other word is the path of a file with one public key on each line.
     ///
     /// # Errors
-    /// If a word is neither. The error does not repeat it, because it may be a secret key.
+    /// If a word is neither. The error does not repeat it, because it may be a secret key. Also if
+    /// only some of the keys are post-quantum, because age cannot encrypt a file for such a set.
     pub fn parse(words: &[String]) -> Result<Self, Error> {
         let recipient = |text: &str| Some((text.to_owned(), parse_public_key(text)?));
-        let mut keys = Vec::new();
+        let is_post_quantum =
+            |(text, _): &(String, Recipient)| text.parse::<age::pq::Recipient>().is_ok();
+        let (mut keys, mut post_quantum_sources) = (Vec::new(), Vec::new());
         for (number, word) in (1..).zip(words) {
-            if let Some(key) = recipient(edited::trimmed(word)) {
-                keys.push(key);
-                continue;
-            }
-            require_existing_recipient_file(Path::new(word), number)?;
-            let text = read_key_file(word.as_ref())?;
-            keys.extend(parse_key_lines(&text, recipient).map_err(|problem| {
-                Error::Key(format!(
-                    "{word}: {problem}; expected one public key (age1…) on each line. \
-                     `age-keygen -y FILE` prints the public key of an identity"
-                ))
-            })?);
+            let (source, new_keys) = match recipient(edited::trimmed(word)) {
+                Some(key) => (format!("recipient {number}"), vec![key]),
+                None => {
+                    require_existing_recipient_file(Path::new(word), number)?;
+                    let text = read_key_file(word.as_ref())?;
+                    let keys_in_file = parse_key_lines(&text, recipient).map_err(|problem| {
+                        Error::Key(format!(
+                            "{word}: {problem}; expected one public key (age1…) on each line. \
+                             `age-keygen -y FILE` prints the public key of an identity"
+                        ))
+                    })?;
+                    (word.clone(), keys_in_file)
+                }
+            };
+            post_quantum_sources.extend(new_keys.iter().any(is_post_quantum).then_some(source));
+            keys.extend(new_keys);
+        }
+
+        if !post_quantum_sources.is_empty() && !keys.iter().all(is_post_quantum) {
+            return Err(Error::Key(format!(
+                "age cannot encrypt a file for both post-quantum keys (age1pq1…) and other keys. \
+                 The post-quantum keys come from {}. Pass keys of only one kind",
+                joined_with_and(&post_quantum_sources)
+            )));
         }
         Ok(Self(RecipientKeys { keys, passphrase: None }))
     }
@@ -242,7 +261,7 @@ impl age::Recipient for Labelled<'_> {
     }
 }
 
-#[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
+#[expect(deprecated, reason = "`age-keygen` creates X25519 keys before version 1.4")]
 fn parse_public_key(word: &str) -> Option<Recipient> {
     #[cfg(feature = "ssh")]
     if let Ok(key) = word.parse::<age::ssh::Recipient>() {
