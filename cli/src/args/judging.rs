@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use etcdsnap_engine::{jobs::doctor::Server, shelf::Shard};
+use etcdsnap_engine::{jobs::doctor::Release, shelf::Shard};
 
 use super::{
     Inputs,
@@ -68,7 +68,7 @@ pub struct Doctor {
     ///
     /// [default: the release in the manifest, or the one that wrote the data dirs]
     #[arg(long, value_name = "VERSION", value_parser = parse_release)]
-    pub for_etcd: Option<Server>,
+    pub for_etcd: Option<Release>,
     /// The static pod manifest or systemd unit of etcd, to use in the printed steps.
     ///
     /// The image of a static pod also tells doctor the etcd release.
@@ -79,8 +79,8 @@ pub struct Doctor {
     pub unit: Option<String>,
 }
 
-fn parse_release(text: &str) -> Result<Server, &'static str> {
-    Server::of_version(text)
+fn parse_release(text: &str) -> Result<Release, &'static str> {
+    Release::of_version(text)
         .ok_or("expected an etcd version from 3.4 to 3.7, such as 3.5 or 3.5.21")
 }
 

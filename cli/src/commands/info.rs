@@ -52,7 +52,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
 }
 
 /// Lists the etcd versions that can start on the data, and then the others, grouped by what happens
-/// instead: "3.5.35, 3.6.16; not 3.4.23 (the cluster version is 3.5.0)".
+/// instead: "3.5.37, 3.6.18; not 3.4.23 (the cluster version is 3.5.0)".
 fn version_compatibility(servers: &[Server]) -> String {
     let mut parts = Vec::new();
     for (outcome, prefix) in [

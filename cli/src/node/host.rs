@@ -12,7 +12,7 @@ use etcdsnap_engine::{
     Error, Hint,
     ids::ClusterId,
     internal::node::{self, Data, Node},
-    jobs::doctor::Server,
+    jobs::doctor::Release,
     member,
 };
 use rustix::fs::{FlockOperation, flock};
@@ -158,7 +158,7 @@ fn lock() -> Result<File> {
 
 /// Runs the `etcd --version` of a unit. It runs as the unit's user, because that user may own the
 /// executable.
-fn detect_version(node: &Node) -> Option<Server> {
+fn detect_version(node: &Node) -> Option<Release> {
     let mut command = Command::new(node.program.as_ref()?);
     command
         .arg("--version")
@@ -169,5 +169,5 @@ fn detect_version(node: &Node) -> Option<Server> {
         command.uid(owner.uid).gid(owner.gid);
     }
     let stdout = String::from_utf8(command.output().ok()?.stdout).ok()?;
-    Server::of_version(stdout.lines().find_map(|line| line.strip_prefix("etcd Version: "))?)
+    Release::of_version(stdout.lines().find_map(|line| line.strip_prefix("etcd Version: "))?)
 }

@@ -12,7 +12,7 @@ use etcdsnap_engine::{
     internal::{node, shell},
     jobs::{
         Words,
-        doctor::{self, Options, Server, Task, doctor_with, release_of},
+        doctor::{self, Options, Release, Task, doctor_with, release_of},
     },
 };
 
@@ -139,7 +139,7 @@ impl Words for CliWords<'_> {
 struct NodeWords<'c> {
     general: CliWords<'c>,
     args: &'c args::Doctor,
-    release: Option<Server>,
+    release: Option<Release>,
 }
 
 impl Words for NodeWords<'_> {
@@ -148,22 +148,22 @@ impl Words for NodeWords<'_> {
     }
 
     fn command(&self, task: &Task) -> String {
+        // A recovery writes the same data for every patch release.
         let release = match task {
-            Task::Recover { manifest: Some(_), may_be_refused: false, .. } => self.args.for_etcd,
-            Task::Doctor { .. } | Task::ListManualSteps | Task::Recover { snapshot: None, .. } => {
-                self.release
+            Task::Recover { manifest: Some(_), may_be_refused: false, .. } => {
+                self.args.for_etcd.map(Release::without_patch)
             }
+            Task::Recover { snapshot: None, .. } => self.release.map(Release::without_patch),
+            Task::Doctor { .. } | Task::ListManualSteps => self.release,
             _ => None,
         };
-        let minor_version =
-            release.and_then(|it| it.version().rsplit_once('.')).map(|(minor, _patch)| minor);
 
         // The manifest gets an absolute path, because an earlier step may change the current
         // directory.
         let manifest = self.args.manifest.as_ref().filter(|file| file.is_file());
         let request = Request::of_process()
             .without(&["--for-etcd", "--manifest"])
-            .with_some("--for-etcd", minor_version);
+            .with_some("--for-etcd", release.map(|it| it.to_string()));
         task::command(
             task,
             &request.with_some("--manifest", manifest.and_then(|it| std::path::absolute(it).ok())),

@@ -189,7 +189,7 @@ fn settings(node: &Node) -> NodeSettings {
         staging_dir: node.staging_dir(),
         dir_for_old_data: node.aside_dir(),
         layout: node.layout(),
-        etcd_version: node.release.map(|it| it.version().to_owned()),
+        etcd_version: node.release.map(|it| it.to_string()),
         quota_bytes: node.quota_bytes,
         serves_kubernetes,
         is_kubeadm: serves_kubernetes

@@ -4,7 +4,7 @@
 use super::{DbState, Opened, wal_scan::WalScan};
 use crate::keyspace::schema::{
     MetaRecords, Store,
-    servers::{Obstacle, Server, untested_newer_release},
+    servers::{Obstacle, Release, Server, untested_newer_release},
 };
 
 impl Opened {
@@ -15,13 +15,15 @@ impl Opened {
             return Vec::new();
         }
 
-        let with_verdict = |server| (server, self.start_obstacle(server).map_or(Ok(()), Err));
+        let with_verdict =
+            |server: Server| (server, self.start_obstacle(server.into()).map_or(Ok(()), Err));
         Server::ALL.into_iter().map(with_verdict).collect()
     }
 
-    /// Returns the reason for which `server` refuses the member's files, as far as they can be
+    /// Returns the reason for which `release` refuses the member's files, as far as they can be
     /// read.
-    pub(crate) fn start_obstacle(&self, server: Server) -> Option<Obstacle> {
+    pub(crate) fn start_obstacle(&self, release: Release) -> Option<Obstacle> {
+        let server = release.server;
         let wal = self.wal_state.as_ref()?;
         let assumed_meta = fallback_meta(wal.db_check.state);
         let meta = wal.db_check.meta.as_ref().unwrap_or(&assumed_meta);
@@ -44,8 +46,10 @@ impl Opened {
             return Some(obstacle);
         }
 
-        let (_, obstacle) = membership_obstacles.iter().find(|(release, _)| *release == server)?;
-        Some(obstacle.clone())
+        match membership_obstacles.iter().find(|(stopped, _)| *stopped == server) {
+            Some((_, obstacle)) => Some(obstacle.clone()),
+            None => startup_requests.obstacle_of_early_patch(release, meta),
+        }
     }
 
     /// Index of the raft snapshot from which `server` starts, or 0 for none.

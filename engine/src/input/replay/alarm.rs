@@ -32,10 +32,26 @@ pub struct Restrictions {
     pub no_space: bool,
     /// All requests for keys and leases are refused.
     pub corrupt: bool,
-    /// Permissions are checked. Up to 3.5, an alarm that is raised while the server runs replaces
-    /// the permission check with its own restriction, until an alarm is disarmed or the server
-    /// restarts.
-    pub auth: bool,
+    pub permissions: Permissions,
+}
+
+/// Whether a server checks permissions. Up to 3.5.35, an alarm that is raised while the server runs
+/// replaces that check with its own restriction, until an alarm is disarmed or the server restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permissions {
+    Checked,
+    Ignored,
+    /// No file shows the patch release. A replay checks them, because a request that it refuses
+    /// destroys nothing.
+    CheckedSince3_5_36,
+}
+
+impl Restrictions {
+    const NONE: Self = Self { no_space: false, corrupt: false, permissions: Permissions::Checked };
+
+    pub fn checks_permissions(self) -> bool {
+        self.permissions != Permissions::Ignored
+    }
 }
 
 impl Alarms {
@@ -49,7 +65,7 @@ impl Alarms {
     }
 
     pub(super) fn new(line: Line, active: Vec<AlarmMember>) -> Self {
-        let restrictions = Restrictions { no_space: false, corrupt: false, auth: true };
+        let restrictions = Restrictions::NONE;
         let active = active
             .into_iter()
             .map(|raised| (raised.alarm, raised.member_id))
@@ -78,7 +94,7 @@ impl Alarms {
         Restrictions {
             no_space: self.count(AlarmType::Nospace as i32) > 0,
             corrupt: self.count(AlarmType::Corrupt as i32) > 0,
-            auth: true,
+            permissions: Permissions::Checked,
         }
     }
 
@@ -120,12 +136,13 @@ impl Alarms {
                 self.restrictions = Restrictions {
                     no_space: alarm == AlarmType::Nospace as i32,
                     corrupt: alarm == AlarmType::Corrupt as i32,
-                    auth: false,
+                    permissions: match self.line {
+                        Line::V3_4 => Permissions::Ignored,
+                        _ => Permissions::CheckedSince3_5_36,
+                    },
                 };
             }
-            (1.., 0) => {
-                self.restrictions = Restrictions { no_space: false, corrupt: false, auth: true }
-            }
+            (1.., 0) => self.restrictions = Restrictions::NONE,
             _ => {}
         }
     }
@@ -141,14 +158,14 @@ impl Alarms {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Permissions::*, *};
 
     fn request(action: AlarmAction, member_id: u64, alarm: AlarmType) -> AlarmRequest {
         AlarmRequest { action: action.into(), member_id, alarm: alarm.into() }
     }
 
-    fn restrictions(no_space: bool, corrupt: bool, auth: bool) -> Restrictions {
-        Restrictions { no_space, corrupt, auth }
+    fn restrictions(no_space: bool, corrupt: bool, permissions: Permissions) -> Restrictions {
+        Restrictions { no_space, corrupt, permissions }
     }
 
     #[test]
@@ -156,24 +173,24 @@ mod tests {
         let mut alarms = Alarms::new(Line::V3_6, Vec::new());
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Corrupt));
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.restrictions(), restrictions(true, true, true));
+        assert_eq!(alarms.restrictions(), restrictions(true, true, Checked));
         alarms.apply(&request(AlarmAction::Deactivate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.restrictions(), restrictions(false, true, true));
+        assert_eq!(alarms.restrictions(), restrictions(false, true, Checked));
     }
 
     #[test]
     fn up_to_3_5_the_newest_alarm_replaces_every_gate_and_disarming_opens_all() {
         let mut alarms = Alarms::new(Line::V3_5, Vec::new());
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Corrupt));
-        assert_eq!(alarms.restrictions(), restrictions(false, true, false));
+        assert_eq!(alarms.restrictions(), restrictions(false, true, CheckedSince3_5_36));
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.restrictions(), restrictions(true, false, false));
+        assert_eq!(alarms.restrictions(), restrictions(true, false, CheckedSince3_5_36));
         // A second member with the same alarm changes nothing.
         alarms.apply(&request(AlarmAction::Activate, 2, AlarmType::Nospace));
         alarms.apply(&request(AlarmAction::Deactivate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.restrictions(), restrictions(true, false, false));
+        assert_eq!(alarms.restrictions(), restrictions(true, false, CheckedSince3_5_36));
         alarms.apply(&request(AlarmAction::Deactivate, 2, AlarmType::Nospace));
-        assert_eq!(alarms.restrictions(), restrictions(false, false, true));
+        assert_eq!(alarms.restrictions(), restrictions(false, false, Checked));
         assert_eq!(alarms.records().unwrap().len(), 1);
     }
 
@@ -182,7 +199,7 @@ mod tests {
         let active = AlarmMember { member_id: 1, alarm: AlarmType::Nospace.into() };
         assert_eq!(
             Alarms::new(Line::V3_5, vec![active]).restrictions(),
-            restrictions(true, false, true)
+            restrictions(true, false, Checked)
         );
     }
 
@@ -194,7 +211,7 @@ mod tests {
         alarms.apply(&request(AlarmAction::Get, 1, AlarmType::Corrupt));
         assert_eq!(
             (alarms.restrictions(), alarms.records()),
-            (restrictions(false, false, true), None)
+            (restrictions(false, false, Checked), None)
         );
     }
 }

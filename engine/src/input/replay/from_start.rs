@@ -62,8 +62,8 @@ impl<'s> FromStart<'s> {
         self.state.first_ambiguous().is_some()
     }
 
-    /// Applies the next entry. Returns `None` if members disagree on its result, which makes all
-    /// later results uncertain too.
+    /// Applies the next entry. Returns `None` if members or patch releases disagree on its result,
+    /// which makes all later results uncertain too.
     pub fn apply(
         &mut self,
         entry: &EntryRef<'_>,
@@ -88,7 +88,7 @@ impl<'s> FromStart<'s> {
 
         let revision = self.state.keys().revision();
         let outcome = self.state.apply(entry.index, entry.term, decoded)?;
-        if !self.state.divergent().is_empty() {
+        if !self.state.divergent().is_empty() || self.state.first_denied_since_3_5_36().is_some() {
             return Ok(None);
         }
         if !matches!(outcome, Outcome::Refused(_)) {

@@ -102,6 +102,9 @@ pub struct Report {
     pub(crate) txns_writing_on_some_members_only: Vec<DivergentTransaction>,
     /// The first applied request on which two servers of this member disagree.
     pub(crate) first_request_with_ambiguous_outcome: Option<AmbiguousRequest>,
+    /// The first entry that was refused for lack of permission, but that etcd applies up to 3.5.35
+    /// because an alarm was raised before it.
+    pub(crate) first_denied_since_3_5_36: Option<u64>,
 }
 
 /// The result of a replay.
@@ -169,6 +172,7 @@ pub(crate) fn replay_to(
         notable: Vec::new(),
         txns_writing_on_some_members_only: Vec::new(),
         first_request_with_ambiguous_outcome: None,
+        first_denied_since_3_5_36: None,
     };
     if report.target.index <= consistent_index && boot.base != Base::Empty {
         return Ok(Replayed { patched: None, report });
@@ -235,6 +239,7 @@ pub(crate) fn replay_to(
     report.password_cost = password::cost(report.resalted.len());
     report.txns_writing_on_some_members_only = state.divergent().to_vec();
     report.first_request_with_ambiguous_outcome = state.first_ambiguous();
+    report.first_denied_since_3_5_36 = state.first_denied_since_3_5_36();
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }

@@ -2,8 +2,9 @@
 //!
 //! This does not only depend on the db ([`Server`]), but also on the cluster version in the
 //! snapfile, and on the requests in the part of the log that the server applies again. A release
-//! cannot apply requests that only later releases know. 3.6 and later also refuse v2 requests,
-//! except that 3.7 ignores those without a path.
+//! cannot apply requests that only later releases know. 3.6 and later also refuse the v2 requests
+//! of clients, except that 3.7 ignores those without a path. 3.7.0 to 3.7.3 refuse those of servers
+//! too.
 
 use super::{Line, ReadSnapfile, boot::StartSnapshot, membership::v2};
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
     keyspace::schema::{
         MetaRecords,
         meta::Downgrade,
-        servers::{Obstacle, Server},
+        servers::{Obstacle, Release, Server},
     },
 };
 
@@ -94,6 +95,24 @@ impl Requests {
         if server >= Server::V3_7 { self.mark } else { self.snapfile }
     }
 
+    /// Returns what stops `release`, although it does not stop the tested release of that line. An
+    /// unknown patch release may be an early one, unless the db shows that it has run on this log.
+    pub(crate) fn obstacle_of_early_patch(
+        &self,
+        release: Release,
+        meta: &MetaRecords,
+    ) -> Option<Obstacle> {
+        let has_3_7_run = meta.cluster_version.as_deref().and_then(Line::of) == Some(Line::V3_7);
+        let skips_v2_requests = release.patch.map_or(has_3_7_run, |patch| patch >= 4);
+        if release.server != Server::V3_7 || skips_v2_requests {
+            return None;
+        }
+
+        let mut applied_again = self.requests.iter().filter(|(index, _)| *index > self.mark);
+        let (index, _) = applied_again.find(|(_, kind)| matches!(kind, RequestKind::V2 { .. }))?;
+        Some(Obstacle::V2ServerRequest(*index))
+    }
+
     /// Checks whether `server` starts on this data dir if nothing is damaged. `meta` contains the
     /// settings of its db.
     ///
@@ -127,7 +146,7 @@ impl Requests {
                 RequestKind::V2WithoutPath | RequestKind::V2Other if server == Server::V3_6 => {
                     return Err(Obstacle::V2Request(*index));
                 }
-                RequestKind::V2 { .. } | RequestKind::V2Other if server >= Server::V3_7 => {
+                RequestKind::V2Other if server >= Server::V3_7 => {
                     return Err(Obstacle::V2Request(*index));
                 }
                 RequestKind::V2 { version: Some(version) }

@@ -2,7 +2,7 @@
 
 use super::{
     Error, Line, Refusal,
-    alarm::{Alarms, Restrictions},
+    alarm::{Alarms, Permissions, Restrictions},
     auth::Auth,
     image,
     kv::{Interval, KeyValues, NewRecord},
@@ -49,6 +49,7 @@ pub struct State<'a> {
     /// release line and that of its successor.
     earlier_server: Option<(Line, Line)>,
     first_ambiguous: Option<AmbiguousRequest>,
+    first_denied_since_3_5_36: Option<u64>,
 }
 
 /// A request that one server of the member accepts and the next one refuses, or the reverse. The
@@ -120,6 +121,7 @@ impl<'a> State<'a> {
             divergent: Vec::new(),
             earlier_server: None,
             first_ambiguous: None,
+            first_denied_since_3_5_36: None,
         })
     }
 
@@ -164,6 +166,12 @@ impl<'a> State<'a> {
     /// The first request on which two servers of the member disagree.
     pub(super) fn first_ambiguous(&self) -> Option<AmbiguousRequest> {
         self.first_ambiguous
+    }
+
+    /// The first entry that was refused here, but that etcd applies up to 3.5.35. See
+    /// [`Permissions`].
+    pub(super) fn first_denied_since_3_5_36(&self) -> Option<u64> {
+        self.first_denied_since_3_5_36
     }
 
     /// Returns the release line whose rules apply.
@@ -218,8 +226,8 @@ impl<'a> State<'a> {
             Decoded::V2(request) if self.line >= Line::V3_7 && request.is_passed_over() => {
                 Outcome::Applied
             }
-            // A 3.7 server stops at any other v2 request. If its log has one, an older release
-            // applied it before the upgrade.
+            // A 3.7 server applies no v2 request. If its log has one, an older release applied it
+            // before the upgrade.
             Decoded::V2(request) => {
                 self.membership.apply_v2_request(request);
                 Outcome::Applied
@@ -255,12 +263,21 @@ impl<'a> State<'a> {
         self.note_divergent(index, restrictions, request)?;
         let line = self.answering_line();
         let admitted = self.check_admission((line, restrictions), request)?;
+        let ambiguous = AmbiguousRequest { index, revision: self.keys.revision() };
         if self.first_ambiguous.is_none()
             && let next = self.rules_after_crash()
             && next != (line, restrictions)
             && self.check_admission(next, request)?.is_ok() != admitted.is_ok()
         {
-            self.first_ambiguous = Some(AmbiguousRequest { index, revision: self.keys.revision() });
+            self.first_ambiguous = Some(ambiguous);
+        }
+        if restrictions.permissions == Permissions::CheckedSince3_5_36
+            && admitted.is_err()
+            && check_alarms(line, restrictions, request).is_ok()
+            && !only_reads(request)
+        {
+            self.first_ambiguous.get_or_insert(ambiguous);
+            self.first_denied_since_3_5_36.get_or_insert(index);
         }
 
         if admitted.is_err() {
@@ -277,9 +294,7 @@ impl<'a> State<'a> {
         request: &InternalRaftRequest,
         accepts: impl FnOnce(Acceptance) -> bool,
     ) -> Result<(), Error> {
-        let only_reads =
-            (request.range.is_some() || request.txn.is_some()) && request.writes().next().is_none();
-        if only_reads || self.membership.request(request).is_some() {
+        if only_reads(request) || self.membership.request(request).is_some() {
             return Ok(());
         }
 
@@ -293,7 +308,7 @@ impl<'a> State<'a> {
                     .transpose()?;
                 Ok(txn_result.is_none_or(|it| it.is_ok())
                     && check_alarms(line, restrictions, request).is_ok()
-                    && (!restrictions.auth
+                    && (!restrictions.checks_permissions()
                         || self.auth.permits(line, reads, request, &self.keys)?.is_ok()))
             };
 
@@ -306,9 +321,13 @@ impl<'a> State<'a> {
         let (by_receiver, after_crash) =
             (passes(current, Reads::Checked)?, passes_under(self.rules_after_crash())?);
         // A db does not show whether its server was running when the alarm was raised, which can
-        // turn off the permission check. See `Restrictions::auth`.
-        let auth = current.1.auth && !(current.1.no_space && current.0 < Line::V3_6);
-        let after_live_alarm = passes_under((current.0, Restrictions { auth, ..current.1 }))?;
+        // turn off the permission check. See `Permissions`.
+        let may_ignore_permissions = current.1.permissions == Permissions::CheckedSince3_5_36
+            || (current.1.no_space && current.0 < Line::V3_6);
+        let permissions =
+            if may_ignore_permissions { Permissions::Ignored } else { current.1.permissions };
+        let after_live_alarm =
+            passes_under((current.0, Restrictions { permissions, ..current.1 }))?;
 
         let is_accepted = match [by_receiver, after_crash, after_live_alarm].contains(&!by_others) {
             true => accepts(Acceptance { by_receiver, by_others, after_crash }),
@@ -364,7 +383,7 @@ impl<'a> State<'a> {
         (line, restrictions): (Line, Restrictions),
         request: &InternalRaftRequest,
     ) -> Result<Result<(), Refusal>, Error> {
-        if restrictions.auth
+        if restrictions.checks_permissions()
             && let Err(refusal) = self.auth.permits(line, Reads::of(line), request, &self.keys)?
         {
             return Ok(Err(refusal));
@@ -380,7 +399,7 @@ impl<'a> State<'a> {
         restrictions: Restrictions,
         request: &InternalRaftRequest,
     ) -> Result<(), Error> {
-        let auth = restrictions.auth && self.auth.is_enabled();
+        let auth = restrictions.checks_permissions() && self.auth.is_enabled();
         let txn = request.txn.as_ref().filter(|_| self.divergent.len() < MAX_DIVERGENT);
         let Some((txn, keys)) =
             txn.and_then(|txn| Some((txn, txn::keys_depending_on_reads(txn, auth)?)))
@@ -494,6 +513,18 @@ impl<'a> State<'a> {
 
 fn to_outcome(result: Result<(), Refusal>) -> Outcome {
     result.map_or_else(Outcome::Refused, |()| Outcome::Applied)
+}
+
+/// Whether `request` changes nothing, whatever its outcome.
+fn only_reads(request: &InternalRaftRequest) -> bool {
+    let reads_keys =
+        (request.range.is_some() || request.txn.is_some()) && request.writes().next().is_none();
+    reads_keys
+        || request.auth_status.is_some()
+        || request.auth_user_get.is_some()
+        || request.auth_user_list.is_some()
+        || request.auth_role_get.is_some()
+        || request.auth_role_list.is_some()
 }
 
 /// Refuses `request` if an active alarm forbids it.

@@ -43,10 +43,10 @@ impl Summary {
         };
         let message = match self.content() {
             Some(content) => format!(
-                "{content} from the v2 API {verb} in the raft snapshot and the WAL, not in the db. Snapshots and restores omit this data, and etcd 3.6.16 will not start with this data dir. Use export-v2 to list the v2 data"
+                "{content} from the v2 API {verb} in the raft snapshot and the WAL, not in the db. Snapshots and restores omit this data, and etcd 3.6 will not start with this data dir. Use export-v2 to list the v2 data"
             ),
             None if self.requests > 0 => format!(
-                "the v2 store is empty, but the WAL has {} to the v2 API. As a result, etcd 3.6.16 will not start with this data dir",
+                "the v2 store is empty, but the WAL has {} to the v2 API. As a result, etcd 3.6 will not start with this data dir",
                 counted(self.requests, "request", "requests")
             ),
             None => return None,

@@ -62,6 +62,9 @@ impl<'a> StoredState<'a> {
         if report.base == Base::Empty && (is_guess || opened.wal()?.restored.is_some()) {
             return None;
         }
+        if report.first_denied_since_3_5_36.is_some() {
+            return None;
+        }
 
         // The history of a continuous archive may be limited to some keys.
         let space = KeySpace::open(&store).ok().filter(|_| !opened.is_continuous_archive());

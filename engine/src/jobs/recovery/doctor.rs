@@ -15,7 +15,7 @@ use crate::{
     jobs::require_enough_memory,
 };
 
-pub use crate::keyspace::schema::servers::Server;
+pub use crate::keyspace::schema::servers::{Release, Server};
 pub use crate::recovery::diagnose::{
     Verdict, Way,
     cluster::{
@@ -44,7 +44,7 @@ pub struct Options {
     pub only_data_dirs: bool,
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
     /// Only a diagnosis uses it.
-    pub release: Option<Server>,
+    pub release: Option<Release>,
     /// Whether to take the newest state even if it has holes: [`Answer::salvage`] becomes the
     /// recovery.
     pub salvage: bool,
@@ -86,7 +86,7 @@ impl Options {
 /// # Errors
 /// If the file is no such pod, or the tag names no release from 3.4 to 3.7.
 #[cfg(feature = "kube")]
-pub fn release_of(manifest: &Path) -> Result<Server, Error> {
+pub fn release_of(manifest: &Path) -> Result<Release, Error> {
     use crate::{jobs::reading::text::read_config_file, kubernetes::manifest::Kind};
 
     let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
@@ -101,11 +101,11 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
 
 /// The release of etcd that a static pod runs, or why that is unknown.
 #[cfg(feature = "kube")]
-pub(super) fn release_in(pod: &str) -> Result<Server, String> {
+pub(super) fn release_in(pod: &str) -> Result<Release, String> {
     let image = crate::kubernetes::manifest::image(pod).map_err(|error| error.to_string())?;
     let name_and_tag =
         image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
-    name_and_tag.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
+    name_and_tag.and_then(|(_, tag)| Release::of_version(tag)).ok_or_else(|| {
         format!("the image {image:?} is not tagged with an etcd release from 3.4 to 3.7")
     })
 }

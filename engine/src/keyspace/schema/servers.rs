@@ -16,11 +16,11 @@ use super::{
 pub enum Server {
     /// etcd 3.4.23.
     V3_4,
-    /// etcd 3.5.35.
+    /// etcd 3.5.37.
     V3_5,
-    /// etcd 3.6.16.
+    /// etcd 3.6.18.
     V3_6,
-    /// etcd 3.7.3.
+    /// etcd 3.7.5.
     V3_7,
 }
 
@@ -28,22 +28,20 @@ impl Server {
     /// All tested releases, the oldest first.
     pub const ALL: [Server; 4] = [Server::V3_4, Server::V3_5, Server::V3_6, Server::V3_7];
 
-    /// Returns the version number, such as `3.5.35`.
+    /// Returns the version number, such as `3.5.37`.
     pub fn version(self) -> &'static str {
         match self {
             Server::V3_4 => "3.4.23",
-            Server::V3_5 => "3.5.35",
-            Server::V3_6 => "3.6.16",
-            Server::V3_7 => "3.7.3",
+            Server::V3_5 => "3.5.37",
+            Server::V3_6 => "3.6.18",
+            Server::V3_7 => "3.7.5",
         }
     }
 
     /// Returns the tested release of the same line as `version`, such as `3.5`, `v3.5.21` or
     /// `3.5.21-0`.
     pub fn of_version(version: &str) -> Option<Server> {
-        let mut numbers = version.strip_prefix('v').unwrap_or(version).split(['.', '-']);
-        let line = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
-        Self::ALL.into_iter().find(|server| server.line() == line)
+        Release::of_version(version).map(|release| release.server)
     }
 
     /// Returns the major and the minor version.
@@ -133,6 +131,49 @@ impl fmt::Display for Server {
     }
 }
 
+/// A release of etcd as a user, an image or a program names it. Its patch number may be unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// The tested release of the same line.
+    pub server: Server,
+    pub(crate) patch: Option<u64>,
+}
+
+impl Release {
+    /// Parses a version such as `3.5`, `v3.5.21` or `3.5.21-0`. Returns `None` if no release of its
+    /// line was tested.
+    pub fn of_version(version: &str) -> Option<Self> {
+        let mut numbers = version.trim_prefix('v').split('-').next()?.split('.');
+        let line = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+        let server = Server::ALL.into_iter().find(|server| server.line() == line)?;
+        Some(Self { server, patch: numbers.next().and_then(|patch| patch.parse().ok()) })
+    }
+
+    /// Returns an unknown patch release of the line of `server`.
+    pub(crate) fn in_line_of(server: Server) -> Self {
+        Self { server, patch: None }
+    }
+
+    /// Returns the same release without its patch number.
+    pub fn without_patch(self) -> Self {
+        Self::in_line_of(self.server)
+    }
+}
+
+impl From<Server> for Release {
+    fn from(server: Server) -> Self {
+        Self::of_version(server.version()).unwrap_or(Self::in_line_of(server))
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (major, minor) = self.server.line();
+        write!(f, "{major}.{minor}")?;
+        self.patch.map_or(Ok(()), |patch| write!(f, ".{patch}"))
+    }
+}
+
 /// Why a release does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -149,6 +190,10 @@ pub enum Obstacle {
     /// It cannot apply the entry with this raft index.
     #[error("WAL entry {0} is a v2 request")]
     V2Request(u64),
+    /// The entry with this raft index is a v2 request with which a server up to 3.5 published its
+    /// name or the cluster version. Only 3.7.0 to 3.7.3 exit at it.
+    #[error("WAL entry {0} is a v2 request, which etcd 3.7.4 and later skip")]
+    V2ServerRequest(u64),
     /// The v2 store contains keys of users.
     #[error("the v2 store contains user data")]
     V2Content,
@@ -171,6 +216,13 @@ pub enum Obstacle {
     NoSegment(u64),
 }
 
+impl Obstacle {
+    /// Returns the patch releases that this obstacle stops, if it does not stop their whole line.
+    pub(crate) fn stopped_patch_releases(&self) -> Option<&'static str> {
+        matches!(self, Self::V2ServerRequest(_)).then_some("3.7.0 to 3.7.3")
+    }
+}
+
 /// Returns the release that wrote a db with these settings, such as `3.8`, if that is newer than
 /// all tested ones.
 pub(crate) fn untested_newer_release(meta: &MetaRecords) -> Option<String> {
@@ -184,7 +236,7 @@ pub(crate) fn untested_newer_release(meta: &MetaRecords) -> Option<String> {
         .then(|| format!("{major}.{minor}"))
 }
 
-/// Lists the releases that do not start, as `3.5.35 (reason)` and separated by commas. Returns
+/// Lists the releases that do not start, as `3.5.37 (reason)` and separated by commas. Returns
 /// `None` if all of them start.
 pub fn refusing(
     starts: impl IntoIterator<Item = (Server, Result<(), Obstacle>)>,
@@ -239,12 +291,20 @@ mod tests {
     }
 
     #[test]
+    fn a_release_keeps_the_patch_number_of_its_tag() {
+        let tags = ["3.7", "3.7-0", "v3.7.4", "3.7.3-0", "3.7.0-rc.1", "3.6.4-k3s1"];
+        let releases = tags.map(|tag| Release::of_version(tag).unwrap().to_string());
+        assert_eq!(releases, ["3.7", "3.7", "3.7.4", "3.7.3", "3.7.0", "3.6.4"]);
+        assert_eq!(["3.70.1", "3", "latest"].map(Release::of_version), [None; 3]);
+    }
+
+    #[test]
     fn those_that_refuse_are_named_with_their_reasons() {
         let meta = meta(Some("3.7.0"), Some("3.7.0"), Some("3.6.0"));
         let starts = Server::ALL.map(|server| (server, server.starts_on_restored(&meta)));
         assert_eq!(
             refusing(starts).unwrap(),
-            "3.5.35 (a downgrade to 3.6.0 is in progress), 3.6.16 (the db has storage version 3.7.0)"
+            "3.5.37 (a downgrade to 3.6.0 is in progress), 3.6.18 (the db has storage version 3.7.0)"
         );
         assert_eq!(refusing([(Server::V3_4, Ok(()))]), None);
     }

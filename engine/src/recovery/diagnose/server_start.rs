@@ -18,7 +18,7 @@ use crate::{
     input::replay::BootError,
     keyspace::schema::{
         MetaRecords,
-        servers::{Obstacle, Server},
+        servers::{Obstacle, Release, Server},
     },
 };
 
@@ -43,7 +43,7 @@ pub enum StartOutcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ServerStart {
-    /// The release, such as `3.6.16`.
+    /// The release, such as `3.6.18`, or a range of patch releases, such as `3.7.0 to 3.7.3`.
     pub version: String,
     /// What happens.
     pub outcome: StartOutcome,
@@ -72,11 +72,21 @@ fn outcome_unknown(why: impl ToString) -> Option<StartProblem> {
 }
 
 impl ServerStart {
-    /// Predicts the start of `etcd_release` on a member's files. `findings` must be those of all
-    /// checks of these files.
-    pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], etcd_release: Server) -> Self {
-        let problem = find_db_open_problem(opened, etcd_release)
-            .or_else(|| find_rejected_data(opened, etcd_release))
+    /// Predicts the start of `release` on a member's files. `findings` must be those of all checks
+    /// of these files.
+    pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], release: Release) -> Self {
+        let etcd_release = release.server;
+        let obstacle = opened.start_obstacle(release);
+        let problem = find_db_open_problem(opened, etcd_release);
+        if problem.is_none()
+            && let Some(obstacle) = &obstacle
+            && let Some(patch_releases) = obstacle.stopped_patch_releases()
+        {
+            return Self::for_version(patch_releases.to_owned(), start_fails(obstacle));
+        }
+
+        let problem = problem
+            .or_else(|| obstacle.as_ref().and_then(start_fails))
             .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, etcd_release))
             .or_else(|| find_wal_problem(opened, etcd_release))
             .or_else(|| find_db_wal_mismatch(opened, etcd_release))
@@ -97,8 +107,7 @@ impl ServerStart {
             };
         }
 
-        let has_wrong_member_list =
-            opened.start_obstacle(etcd_release).as_ref().is_some_and(is_member_list_problem);
+        let has_wrong_member_list = obstacle.as_ref().is_some_and(is_member_list_problem);
         Self { has_wrong_member_list, ..Self::new(etcd_release, problem) }
     }
 
@@ -187,10 +196,6 @@ fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Server) -> bool {
         _ => false,
     };
     opened.startup_page_findings().iter().any(is_fatal)
-}
-
-fn find_rejected_data(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
-    opened.start_obstacle(etcd_release).and_then(start_fails)
 }
 
 fn is_member_list_problem(start_failure: &Obstacle) -> bool {

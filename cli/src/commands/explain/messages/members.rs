@@ -33,7 +33,7 @@ pub const RELEASES: &[Message] = &[
         id: "v2-request",
         text: "unmarshal should never fail",
         variants: &[],
-        cause: "etcd cannot decode an entry in its WAL. This usually happens in etcd 3.7 when the WAL still contains etcd 3.5 requests, because no raft snapshot was taken between the two upgrades.",
+        cause: "etcd cannot decode an entry in its WAL. This usually happens in etcd 3.7.0 to 3.7.3 when the WAL still contains etcd 3.5 requests, because no raft snapshot was taken between the two upgrades. etcd 3.7.4 and later skip these requests.",
         advice: RELEASE,
         commands: &[FOR_RELEASE],
     },

@@ -256,7 +256,7 @@ fn predict_starts(input: &Input, findings: &[Finding]) -> Vec<Server> {
 
     let predictions = servers::Server::ALL.map(|server| {
         let ServerStart { outcome, why, .. } = match input.located().member {
-            Some(_) => ServerStart::on_data_dir(input, findings, server),
+            Some(_) => ServerStart::on_data_dir(input, findings, server.into()),
             None => ServerStart::after_restore(&meta, findings, server),
         };
         Server { version: server.version(), starts: outcome == StartOutcome::Starts, outcome, why }

@@ -62,7 +62,7 @@ pub use self::{
 };
 pub use super::mark::Mark;
 use crate::{
-    base::staging::Owner, jobs::backup::node_files::NodeFiles, keyspace::schema::servers::Server,
+    base::staging::Owner, jobs::backup::node_files::NodeFiles, keyspace::schema::servers::Release,
 };
 
 /// The etcd of this machine, as its settings describe it.
@@ -100,7 +100,7 @@ pub struct Node {
     pub owner: Option<Owner>,
     /// The release of etcd, if an image names it. For a unit, the caller must ask
     /// [`Node::program`].
-    pub release: Option<Server>,
+    pub release: Option<Release>,
     /// Warnings about the parts of the settings that could not be interpreted.
     pub warnings: Vec<String>,
     /// The prefix of Kubernetes' keys, if this etcd is the main store of an API server on this

@@ -335,7 +335,7 @@ impl Node {
         (plan.bump_revision, plan.mark_compacted) =
             (plan.bump_revision.max(REVISION_BUMP_UNIT), true);
         (plan.contents.clear_alarms, plan.contents.server, plan.owner) =
-            (true, self.release, self.owner);
+            (true, self.release.map(|release| release.server), self.owner);
 
         if options.dry_run || self.require_space(Some(max_db_bytes)).is_err() {
             let measured = write(&restore::Options { dry_run: true, ..options.clone() });
@@ -371,8 +371,8 @@ impl Node {
     fn require_usable(&self, mut restored: Restored) -> Result<Restored, Error> {
         let mut findings = restored.findings.iter();
         if findings.any(|it| it.code == Code::RefusingServers && it.severity != Severity::Note) {
-            let version = self.release.map_or("", |release| release.version());
-            let (minor_version, _patch) = version.rsplit_once('.').unwrap_or_default();
+            let minor_version =
+                self.release.map(|release| release.without_patch().to_string()).unwrap_or_default();
             return Err(refused(format!(
                 "etcd {minor_version} on this node cannot start with this data, which was written by a different etcd release"
             ))

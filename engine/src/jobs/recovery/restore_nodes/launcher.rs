@@ -6,14 +6,14 @@ use super::{Site, refused, service};
 use crate::{
     error::Error,
     jobs::{reading::text::read_config_file, recovery::doctor::release_in},
-    keyspace::schema::servers::Server,
+    keyspace::schema::servers::Release,
     kubernetes::manifest::{self, Kind, Manifest, Service},
 };
 
 /// How a node starts etcd.
 pub(crate) enum Launcher {
     /// A static pod, with the release that its image names or the reason why that is unknown.
-    Pod(Box<Manifest>, Result<Server, String>),
+    Pod(Box<Manifest>, Result<Release, String>),
     /// A systemd service, with the kind of file that was read and the name of its unit, if known.
     Service(Box<Service>, Kind, Option<String>),
 }

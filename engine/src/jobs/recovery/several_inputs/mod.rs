@@ -32,7 +32,7 @@ use crate::{
         Input, PlainWords, Words,
         reading::{input::explain_open_error, sibling_backups},
     },
-    keyspace::schema::servers::Server,
+    keyspace::schema::servers::Release,
     recovery::diagnose::cluster::{
         Answer, Examined, GivenPath, NodeLaunchSettings, RecoveryOutcome, RecoverySettings,
         diagnose_and_choose_state,
@@ -103,7 +103,7 @@ pub(crate) struct Examiner<'e> {
     /// Whether to date the revisions, and to find the etcd releases that would start on the files.
     is_diagnosis: bool,
     /// The release that is to start, if the caller knows it.
-    release: Option<Server>,
+    release: Option<Release>,
     /// The settings of a node, if the caller gave them.
     launch: Option<NodeLaunchSettings>,
     /// Whether compressed snapshots stay packed as long as possible.
@@ -147,7 +147,7 @@ impl<'e> Examiner<'e> {
 
     /// Sets the etcd release that the user will run, so that the diagnosis checks whether it would
     /// start on each data dir.
-    pub fn for_release(self, release: Option<Server>) -> Self {
+    pub fn for_release(self, release: Option<Release>) -> Self {
         Self { release, ..self }
     }
 

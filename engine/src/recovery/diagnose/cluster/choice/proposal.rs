@@ -2,6 +2,7 @@
 
 use super::candidate::RecoveryCandidate;
 use crate::{
+    base::finding::{Code, Finding, Place},
     formats::pb::wire::EntryRef,
     input::member::Opened,
     recovery::diagnose::AgainstError,
@@ -61,6 +62,8 @@ impl RecoveryProposal {
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
         let has_db_wal_conflict = facts.has_db_wal_conflict();
 
+        let unknown_outcome = unknown_outcome_finding(opened);
+
         let ledger = build_ledger(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
         if mixes_histories {
@@ -78,6 +81,12 @@ impl RecoveryProposal {
             {
                 candidate.remaining_damage.push(mismatch.finding.clone());
             }
+        }
+
+        if let Some(finding) = unknown_outcome
+            && !candidate.remaining_damage.contains(&finding)
+        {
+            candidate.remaining_damage.push(finding);
         }
 
         let has_suspected_damage = !candidate.remaining_damage.is_empty() || has_db_wal_conflict;
@@ -234,4 +243,14 @@ pub(super) fn is_about_main_db(loss_check: &LedgerLine) -> bool {
 
 pub(super) fn reports_loss_or_damage(loss_check: &LedgerLine) -> bool {
     loss_check.is_possible_loss() || loss_check.cause == LossCheckOutcome::DiffersOnlyByDamage
+}
+
+/// Reports the first replayed entry of `opened` whose outcome depends on the patch release of etcd.
+fn unknown_outcome_finding(opened: &Opened) -> Option<Finding> {
+    let index = opened.wal_replay()?.first_denied_since_3_5_36?;
+    let message = format!(
+        "WAL entry {index} was not applied, because its user lacks the permission. An alarm was \
+         active, so etcd 3.5.35 and earlier would have applied it. No file shows the patch release"
+    );
+    Some(Finding::damage(Code::NotSettled, Place::File, message))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::{facts::Facts, launch::NodeLaunchSettings};
 use crate::{
     input::member::Options,
-    keyspace::schema::servers::Server,
+    keyspace::schema::servers::Release,
     recovery::input_index::InputIndex,
     recovery::ledger::{LedgerLine, UnchosenBackupFile},
 };
@@ -24,7 +24,7 @@ pub(crate) struct RecoverySettings {
     /// Whether the answer names the neighbouring releases that refuse a data dir.
     pub checks_adjacent_releases: bool,
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
-    pub release: Option<Server>,
+    pub release: Option<Release>,
     /// The inputs that could not be read, and may hold more than the others.
     pub unreadable_inputs: Vec<InputIndex>,
     /// Whether the caller will write the state, rather than describe it.

@@ -8,7 +8,7 @@ use crate::{
     base::finding::{self, Code, Finding, Place},
     input::member::Opened,
     input::replay::{Base, Line},
-    keyspace::schema::servers::{Obstacle, Server},
+    keyspace::schema::servers::{Obstacle, Release, Server},
     recovery::diagnose::{ServerStart, Verdict},
 };
 
@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Refusal {
-    /// The release, such as `3.5`.
+    /// The release, such as `3.5`, or a range of patch releases, such as `3.7.0 to 3.7.3`.
     pub version: String,
     /// What stops it.
     pub why: String,
@@ -28,12 +28,20 @@ struct ReleaseCompatibility {
     obstacle: Option<Obstacle>,
 }
 
+impl ReleaseCompatibility {
+    /// Names the releases for which this result holds.
+    fn versions(&self) -> String {
+        let patch_releases = self.obstacle.as_ref().and_then(Obstacle::stopped_patch_releases);
+        patch_releases.map_or_else(|| self.release.to_string(), str::to_owned)
+    }
+}
+
 impl Examined {
     /// Checks whether the `requested_release` of etcd can start on this data dir. If it cannot or
     /// may not, adds a finding, makes the verdict at best `Recoverable`, and marks a stopped member
     /// as unable to start. `None` stands for the release that last wrote the files. If that is
     /// newer than any tested release, it gets a note and is not itself checked.
-    pub(crate) fn check_release_compatibility(&mut self, requested_release: Option<Server>) {
+    pub(crate) fn check_release_compatibility(&mut self, requested_release: Option<Release>) {
         if let Some(untested_version) = self.opened.as_ref().and_then(Opened::newer_release) {
             let message = format!(
                 "this data was written by etcd {untested_version}, which etcdsnap has not been \
@@ -69,7 +77,7 @@ impl Examined {
     /// release.
     pub(crate) fn predict_server_start(
         &self,
-        requested_release: Option<Server>,
+        requested_release: Option<Release>,
         findings: &[Finding],
     ) -> Option<ServerStart> {
         let opened = self.opened.as_ref()?;
@@ -87,23 +95,23 @@ impl Examined {
         // A new member's WAL may be too short to show its release, but its cluster is never newer.
         let by_files = self.release_that_wrote_files().map(|release| release.to_string());
         let versions = [by_files, self.etcd_version()].into_iter().flatten();
-        let release = versions.filter_map(|version| Server::of_version(&version)).max()?;
-        Some(ServerStart::on_data_dir(opened, findings, release))
+        let server = versions.filter_map(|version| Server::of_version(&version)).max()?;
+        Some(ServerStart::on_data_dir(opened, findings, Release::in_line_of(server)))
     }
 
     /// Returns a finding if the `requested_release` of etcd will not start on this data dir, or may
     /// not perform a repair that it needs. By default, the release is the one that last wrote the
     /// files. `None` means that there is nothing to report: the release starts or is already
     /// running, or this input is not a data dir that could start anyway.
-    fn find_incompatibility(&self, requested_release: Option<Server>) -> Option<Finding> {
+    fn find_incompatibility(&self, requested_release: Option<Release>) -> Option<Finding> {
         let writing_release = self.release_that_wrote_files()?;
         let is_target_already_running = requested_release.is_none() && self.facts.running;
         if is_target_already_running {
             return None;
         }
-        let target_release = requested_release.map_or(writing_release, Line::from);
+        let target_release = requested_release.map_or(writing_release, |it| it.server.into());
 
-        let compatibilities = self.release_compatibilities();
+        let compatibilities = self.release_compatibilities(requested_release);
         let Some(target) = compatibilities.iter().find(|result| result.release == target_release)
         else {
             if target_release == writing_release {
@@ -118,9 +126,9 @@ impl Examined {
 
         let obstacle = target.obstacle.as_ref()?;
         let alternatives = describe_compatible_releases(&compatibilities, writing_release);
-        let message = format!(
-            "etcd {target_release} will not start with these files: {obstacle}{alternatives}"
-        );
+        let versions = target.versions();
+        let message =
+            format!("etcd {versions} will not start with these files: {obstacle}{alternatives}");
 
         let lacks_wal_segment = matches!(obstacle, Obstacle::NoSegment(_));
         if lacks_wal_segment && target_release == writing_release {
@@ -141,11 +149,11 @@ impl Examined {
         let Some(writing_release) = self.release_that_wrote_files() else { return Vec::new() };
 
         let mut refusals = Vec::new();
-        for ReleaseCompatibility { release, obstacle } in self.release_compatibilities() {
-            if let Some(obstacle) = obstacle
-                && is_within_one_release(release, writing_release)
+        for result in self.release_compatibilities(None) {
+            if let Some(obstacle) = &result.obstacle
+                && is_within_one_release(result.release, writing_release)
             {
-                refusals.push(Refusal { version: release.to_string(), why: obstacle.to_string() });
+                refusals.push(Refusal { version: result.versions(), why: obstacle.to_string() });
             }
         }
 
@@ -164,7 +172,7 @@ impl Examined {
 
         // Entries keep the form that their leader gave them, but no release stores a later version
         // than its own.
-        for ReleaseCompatibility { release, obstacle } in self.release_compatibilities() {
+        for ReleaseCompatibility { release, obstacle } in self.release_compatibilities(None) {
             let accepts_storage_version = !matches!(obstacle, Some(Obstacle::StorageVersion(_)));
             if accepts_storage_version && release >= release_by_wal {
                 return Some(release);
@@ -176,8 +184,9 @@ impl Examined {
 
     /// Returns, for each etcd minor release, whether it starts on this data dir or what prevents
     /// that. The list is empty unless the files can be used unchanged: the WAL continues the
-    /// member's own db, and no file must be moved away first.
-    fn release_compatibilities(&self) -> Vec<ReleaseCompatibility> {
+    /// member's own db, and no file must be moved away first. Only the patch release of the
+    /// `requested` line can be known.
+    fn release_compatibilities(&self, requested: Option<Release>) -> Vec<ReleaseCompatibility> {
         let Some(opened) = &self.opened else { return Vec::new() };
         let wal_continues_db = opened.wal_replay().is_some_and(|replay| replay.base == Base::Db);
         let starts_without_moving_files =
@@ -188,9 +197,11 @@ impl Examined {
 
         let mut compatibilities = Vec::new();
         for (server, start_result) in opened.starts() {
+            let requested = requested.filter(|release| release.server == server);
+            let release = requested.unwrap_or(Release::in_line_of(server));
             compatibilities.push(ReleaseCompatibility {
                 release: server.into(),
-                obstacle: start_result.err(),
+                obstacle: start_result.err().or_else(|| opened.start_obstacle(release)),
             });
         }
 
