@@ -177,6 +177,7 @@ mod tests {
     use clap::Parser as _;
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn each_command_can_be_run() {
         for code in Code::ALL {
             for action in code.entry().actions {

@@ -14,7 +14,7 @@
 //! | `ETCDSNAP_FIXTURES` | where the fixtures are, instead of `testdata/members` |
 //! | `ETCDSNAP_PROGRAM` | another `etcdsnap` than the one just built, as from a package |
 //! | `ETCDSNAP_SEED` | repeat a run's random choices |
-//! | `ETCDSNAP_TESTS=gate` or `release` | also run the slow tests of the gate, or all slow tests |
+//! | `ETCDSNAP_TESTS=gate`, `extended` or `release` | also run the slow tests of `levels.txt` up to that level |
 //! | `ETCDSNAP_LONG=1` | every byte, every pair of versions |
 //! | `ETCDSNAP_COMMANDS='info;kube get'` | only these rows of the table of read faults |
 //! | `ETCDSNAP_KEEP=1` | leave the files of failed tests where they are |

@@ -7,8 +7,10 @@ pub enum TestLevel {
     /// The default level, which the README's command uses. It tries a small sample of each sweep.
     #[default]
     Sample,
-    /// `ETCDSNAP_TESTS=gate` selects this level.
+    /// `ETCDSNAP_TESTS=gate` selects this level, which adds slow tests but keeps the samples.
     Gate,
+    /// `ETCDSNAP_TESTS=extended` selects this level, at which the sweeps have their normal size.
+    Extended,
     /// `ETCDSNAP_TESTS=release` selects this level.
     Release,
     /// `ETCDSNAP_LONG=1` selects this level, which makes the sweeps exhaustive.
@@ -24,8 +26,9 @@ impl TestLevel {
         match std::env::var("ETCDSNAP_TESTS").unwrap_or_default().as_str() {
             "" => Self::Sample,
             "gate" => Self::Gate,
+            "extended" => Self::Extended,
             "release" => Self::Release,
-            other => panic!("ETCDSNAP_TESTS must be gate or release, not {other}"),
+            other => panic!("ETCDSNAP_TESTS must be gate, extended or release, not {other}"),
         }
     }
 }
@@ -35,12 +38,12 @@ pub fn amount<T>(usual: T, long: T) -> T {
     if TestLevel::selected() == TestLevel::Long { long } else { usual }
 }
 
-/// Returns `sample` at [`TestLevel::Sample`], and otherwise `whole`.
+/// Returns `sample` below [`TestLevel::Extended`], and otherwise `whole`.
 pub fn sample_or<T>(sample: T, whole: T) -> T {
-    if TestLevel::selected() == TestLevel::Sample { sample } else { whole }
+    if TestLevel::selected() < TestLevel::Extended { sample } else { whole }
 }
 
-/// Returns one of every `stride` cases at [`TestLevel::Sample`], and otherwise all of them.
+/// Returns one of every `stride` cases below [`TestLevel::Extended`], and otherwise all of them.
 pub fn sampled<T>(stride: usize, cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     cases.into_iter().step_by(sample_or(stride, 1))
 }

@@ -4,7 +4,7 @@
 //! life, the state after one of its writes a moment, and a random test case a draw. `harness/judge.rs` has the rules.
 //!
 //! ```sh
-//! ETCDSNAP_TESTS=gate cargo test --config .ci/optimised.toml --workspace --all-features --test draws -- --nocapture
+//! ETCDSNAP_TESTS=extended cargo test --config .ci/optimised.toml --workspace --all-features --test draws -- --include-ignored --nocapture
 //! ```
 //!
 //! | variable | effect |
@@ -47,6 +47,7 @@ impl Life {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn draws_from_recorded_lives_exit_with_0_only_if_nothing_is_lost() {
     let tally = harness::run(harness::Checks { choice: true }, &|paths, options| {
         recover::find(paths, options, &Silent, &PlainWords)

@@ -58,6 +58,7 @@ enum Grade {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn ordinary_nights_of_kubernetes_exit_with_0_and_the_right_state() {
     let mut options = Options::default();
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use serde_json::Value;
 
-use super::sweep::TestLevel;
+use super::sweep::sample_or;
 
 /// The finding that depends on the second in which the test has copied each file.
 const FILE_TIMES: &str = "written-last";
@@ -71,9 +71,9 @@ fn items(value: &Value) -> &[Value] {
 }
 
 /// Compares `answers` with those in the file at `path`. Each begins with a line that names it. The
-/// README's command passes only a sample.
+/// README's command and the gate pass only a sample.
 pub fn assert_pinned(path: &Path, answers: &[String]) {
-    let is_sample = TestLevel::selected() == TestLevel::Sample;
+    let is_sample = sample_or(true, false);
     if !is_sample && std::env::var_os("ETCDSNAP_BLESS").is_some() {
         fs::write(path, answers.join("\n")).unwrap();
     }
@@ -89,7 +89,7 @@ pub fn assert_pinned(path: &Path, answers: &[String]) {
         }
     }
 
-    assert!(changes.is_empty(), "{changes}ETCDSNAP_TESTS=gate ETCDSNAP_BLESS=1 accepts this");
+    assert!(changes.is_empty(), "{changes}ETCDSNAP_TESTS=extended ETCDSNAP_BLESS=1 accepts this");
     assert!(is_sample || pinned.len() == answers.len(), "some pinned answers were not checked");
 }
 

@@ -71,7 +71,7 @@ fn times_of_encrypted_secrets_agree_with_kubectl() {
 
 /// The replay serves as the oracle. The conformance tests compare it with real servers.
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn revisions_are_assigned_to_the_entries_that_created_them() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");

@@ -146,6 +146,7 @@ fn is_in_memory(file: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn any_order_of_reads_costs_a_few_passes() {
     in_own_process("", || {
         let snapshot = Scattered::compressed();
@@ -192,6 +193,7 @@ fn any_order_of_reads_costs_a_few_passes() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_jobs_of_one_reader_cost_a_few_passes_together() {
     in_own_process("", || {
         let snapshot = Scattered::compressed();
@@ -208,6 +210,7 @@ fn the_jobs_of_one_reader_cost_a_few_passes_together() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn serving_pages_costs_a_few_passes_and_one_copy() {
     in_own_process("", || {
         let snapshot = Scattered::compressed();
@@ -233,6 +236,7 @@ fn serving_pages_costs_a_few_passes_and_one_copy() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn reads_go_on_if_no_file_can_be_written() {
     in_own_process("", || {
         let snapshot = Scattered::compressed();
@@ -247,7 +251,7 @@ fn reads_go_on_if_no_file_can_be_written() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_copy_of_an_encrypted_snapshot_is_in_memory() {
     in_own_process("", || {
         let snapshot = Scattered::encrypted();

@@ -122,6 +122,7 @@ fn every_truncation_and_anything_appended_is_found() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn exactly_the_named_keys_are_lost() {
     let pair = Pair::new(100, (1000, 50_000));
     let all = read(&pair.plain, Which::default()).unwrap();
@@ -287,6 +288,7 @@ fn a_restore_checks_the_digest_behind_right_checksums() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_restore_in_place_refuses_what_it_refuses_unpacked() {
     let pair = Pair::new(60, (5, 400));
     let (facts, plain) = (pair.facts(), fs::read(&pair.plain).unwrap());

@@ -110,7 +110,7 @@ fn every_object_is_exported_to_its_own_file_within_the_directory() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn columns_of_a_hostile_definition_fill_neither_memory_nor_disk() {
     let dir = tempfile::tempdir().unwrap();
     let input = dir.path().join("input.db");
@@ -173,6 +173,7 @@ fn certificates_in_fields_with_long_names_take_neither_time_nor_memory() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_name_that_was_used_very_often_takes_no_time() {
     const LIVES: usize = 40_000;
     let dir = tempfile::tempdir().unwrap();

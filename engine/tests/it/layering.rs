@@ -74,6 +74,7 @@ fn used_by(code: &str, module: &[String]) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_module_uses_a_later_one_of_its_layer() {
     let folders = BTreeMap::from_iter(folders());
     for (module, path) in sources().into_iter().filter(|(module, _)| module.len() > 1) {

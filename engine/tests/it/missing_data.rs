@@ -75,6 +75,7 @@ fn an_emptied_leaf_and_a_torn_newest_meta_page_are_refused() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_flipped_bit_in_a_header_or_a_meta_page_hides_a_key() {
     let dir = case("kv-absent-after-damage");
     let path = dir.path().join("intact.db");
@@ -109,6 +110,7 @@ fn no_flipped_bit_in_a_header_or_a_meta_page_hides_a_key() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_emptied_leaf_is_noticed_at_the_end_and_below_the_compacted_revision() {
     let dir = unpack("crashed-36");
     let (data, copy) = (dir.path().join("data"), dir.path().join("copy.db"));

@@ -259,6 +259,7 @@ fn continuous_archives() -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_method_follows_an_earlier_revision_of_each_kind_of_input_or_refuses_it() {
     let (member, archives) = (unpack("crashed-36"), continuous_archives());
     let [data, db, plain, compressed] =
@@ -295,6 +296,7 @@ fn every_method_follows_an_earlier_revision_of_each_kind_of_input_or_refuses_it(
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_method_follows_a_time_or_refuses_it() {
     let archives = continuous_archives();
     let (archive, time) = (archives.path().join("plain"), Time::from_millis(1_798_713_400_000));

@@ -104,6 +104,7 @@ fn judge(name: &str, bytes: &[u8], broken: &[u8], share: &mut Share) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn records_on_intact_pages_are_saved_and_others_are_doubtful() {
     let seed = std::env::var("ETCDSNAP_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(7);
     let times =
@@ -150,6 +151,7 @@ fn an_undamaged_file_is_saved_completely_and_without_doubts() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn salvage_accepts_any_bytes() {
     let mut rng = Rng::with_seed(5);
     let sound = db("crashed-36");

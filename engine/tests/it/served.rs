@@ -35,6 +35,7 @@ fn all_at(revision: i64) -> RangeRequest {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn keys_at_any_revision_are_those_of_another_index() {
     let dir = unpack("clean-36");
     let path = dir.path().join("data");

@@ -54,6 +54,7 @@ fn assert_each_job_reports_its_own_shortage() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_older_backup_is_not_recovered_because_the_newest_exceeds_the_data_limit() {
     in_own_process("ulimit -d 200000;", assert_each_job_reports_its_own_shortage);
 }

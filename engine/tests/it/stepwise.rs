@@ -190,6 +190,7 @@ fn prepared(scene: Scene) -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_kill_before_any_step_leaves_no_output_or_a_complete_one() {
     if let Ok(told) = std::env::var(SCENE) {
         return child(&told);

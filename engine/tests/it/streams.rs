@@ -37,6 +37,7 @@ fn open(bytes: &[u8]) -> Reader<'static> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_crashed_member_survives_an_upload_and_a_download_in_each_format() {
     let dir = unpack("crashed-36");
     let member = Reader::open(dir.path().join("data")).unwrap();

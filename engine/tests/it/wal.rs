@@ -135,6 +135,7 @@ fn a_truncated_log_is_intact_up_to_the_last_complete_record() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_flipped_byte_ends_the_log_before_its_record_unless_it_is_padding() {
     for name in swept() {
         let Tailed { mut bytes, places } = tail_of(name);
@@ -209,6 +210,7 @@ fn a_length_word_beyond_the_segment_is_damage_if_records_follow() {
 /// Tested with etcd 3.4.23, which starts with the longest record that is not reported, and fails with the next longer
 /// one.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn records_that_etcd_3_4_refuses_are_reported() {
     let dir = case("big-entry-34");
     let wal = dir.path().join("d/member/wal/0000000000000000-0000000000000000.wal");

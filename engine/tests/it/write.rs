@@ -308,6 +308,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(sample_or(2, amount(6, 48))))]
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn any_buckets_read_back_as_they_were_written(
         contents in buckets(),
         shift in 10..=16_u32,

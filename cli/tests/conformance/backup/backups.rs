@@ -25,20 +25,22 @@ use crate::{
 };
 
 const TOOLS: &[&str] = &["age", "age-keygen", "gzip", "python3", "zstd"];
+/// Unlike Debian's release, this one creates post-quantum keys by default.
+const NEW_AGE: [&str; 2] = ["age-1.4/age", "age-1.4/age-keygen"];
 const KEYS: &str = "age-keygen -o key; age-keygen -y key > public; age-keygen -o other";
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let name = format!("backups::standard_tools_restore_a_backup_of_{}", line.tag());
-        suite.for_release_if(line != Line::V36).add(
-            name,
-            Needs::lines(&[line]).and_tools(TOOLS),
-            move |dir| standard_tools(line, dir),
-        );
+        suite.add(name, Needs::lines(&[line]).and_tools(TOOLS), move |dir| {
+            standard_tools(line, dir)
+        });
     }
     let needs = || Needs::lines(&[Line::V36]).and_tools(TOOLS).and_fixtures();
-    suite.for_release().add("backups::every_command_reads_every_form", needs(), every_form);
+    suite.add("backups::every_command_reads_every_form", needs(), every_form);
     suite.add("backups::wrong_keys_tampering_and_damage_are_told_apart", needs(), told_apart);
+    let with_new_age = needs().and_tools(&NEW_AGE);
+    suite.add("backups::the_keys_of_age_1_4_work_but_do_not_mix", with_new_age, post_quantum_keys);
     suite.add("backups::a_full_disk_leaves_the_old_backup", needs(), full_disk);
     suite.add("backups::metrics_with_labels_have_their_own_series", needs(), labelled);
 }
@@ -84,6 +86,39 @@ fn with_snapshot(dir: &Path) -> Result<Desk> {
     let data = Fixture::unpack("kube-36", dir)?.root.join("data");
     desk.ok(&format!("{KEYS}; etcdsnap save {} s.db", data.display()))?;
     Ok(desk)
+}
+
+fn post_quantum_keys(dir: &Path) -> Result<()> {
+    let mut desk = with_snapshot(dir)?;
+    for (variable, name) in ["AGE", "KEYGEN"].into_iter().zip(NEW_AGE) {
+        desk.variables.push((variable, peers::tool(name)?.display().to_string()));
+    }
+    desk.ok("$KEYGEN -o new; $KEYGEN -y new > new.pub; grep -q ^age1pq1 new.pub
+        etcdsnap save s.db ours.age --encrypt new.pub; $AGE -d -i new ours.age | zstd -d | cmp - s.db
+        $AGE -R new.pub s.db > their.age; etcdsnap convert their.age - --identity new | cmp - s.db")?;
+
+    desk.expect("$AGE -R public -R new.pub s.db > refused.age", 1, &["post-quantum"])?;
+    desk.ok("cat public new.pub > both.pub")?;
+    let endpoints = format!("--endpoints {}", free_url()?);
+    for (keys, source) in [
+        ("--encrypt public --encrypt new.pub", "new.pub"),
+        ("--encrypt $(cat new.pub) --encrypt public", "recipient 1"),
+        ("--encrypt both.pub", "both.pub"),
+    ] {
+        let archive = format!("archive kube-36/data out {endpoints}");
+        for command in ["save s.db out", "save s.db out --dry-run", "convert s.db out", &archive] {
+            desk.expect(&format!("etcdsnap {command} {keys}"), 2, &["only one kind", source])?;
+        }
+    }
+    ensure!(!dir.join("out").exists(), "a refused command has written its output");
+
+    let secret = desk.ok("grep ^AGE-SECRET-KEY-PQ-1 new")?;
+    for command in ["verify", "status", "convert"] {
+        let ran = desk.run(&format!("etcdsnap {command} s.db {secret}"))?;
+        ensure!(ran.code == Some(2) && !ran.to_string().contains(secret.trim()), "{command}");
+    }
+    ensure!(!dir.join(secret.trim()).exists(), "a file is named after the key");
+    Ok(())
 }
 
 fn every_form(dir: &Path) -> Result<()> {

@@ -29,7 +29,7 @@ const BOTH: [&str; 2] = ["small.db", "big.db"];
 type Night = fn(&Bucket) -> Result<()>;
 
 pub fn trials(suite: &mut Suite) {
-    let quick_nights: &[(&str, Night)] = &[
+    let nights: &[(&str, Night)] = &[
         ("a_signal_ends_and_aborts_an_upload", terminated),
         ("object_lock_gets_checksums", locked),
         ("a_lost_answer_is_a_success", lost_answer),
@@ -39,8 +39,6 @@ pub fn trials(suite: &mut Suite) {
         ("profiles_work_or_are_refused_by_name", profiles),
         ("another_region_is_named", region),
         ("mistakes_are_named_before_any_work", mistakes),
-    ];
-    let slow_nights: &[(&str, Night)] = &[
         ("a_link_of_3_mbit_finishes", slow),
         ("a_silent_store_is_asked_again", silent),
         ("credentials_that_only_write_save", write_only),
@@ -49,15 +47,9 @@ pub fn trials(suite: &mut Suite) {
         ("prune_goes_on_after_an_archived_object", archived),
     ];
     for (server, needs) in s3_servers() {
-        for (nights, is_slow) in [(quick_nights, false), (slow_nights, true)] {
-            for &(name, night) in nights {
-                let name = format!("buckets::{name}_in_{server}");
-                suite.for_release_if(is_slow && server == "moto_server").add(
-                    name,
-                    needs.clone(),
-                    move |dir| night(&Bucket::new(server, dir, false)?),
-                );
-            }
+        for &(name, night) in nights {
+            let name = format!("buckets::{name}_in_{server}");
+            suite.add(name, needs.clone(), move |dir| night(&Bucket::new(server, dir, false)?));
         }
         suite.add(format!("buckets::a_ca_bundle_is_trusted_in_{server}"), needs, move |dir| {
             Desk::new(dir).ok(CERTIFICATES)?;

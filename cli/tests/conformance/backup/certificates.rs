@@ -91,7 +91,7 @@ pub fn trials(suite: &mut Suite) {
     for line in Line::swept(&[Line::V37]) {
         let name = format!("certificates::save_succeeds_where_etcdctl_does_with_{}", line.tag());
         let needs = Needs::lines(&[line, Line::V37]).and_tools(&["openssl"]);
-        suite.for_release().add(name, needs, move |dir| matrix(line, dir));
+        suite.add(name, needs, move |dir| matrix(line, dir));
     }
 }
 

@@ -26,12 +26,12 @@ use crate::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("compacted::history_goes_as_a_server_of_{tag}_lets_it_go"),
             Needs::lines(&[line, Line::V36, Line::V37]).and_bbolt(),
             move |dir| history_goes(&*loaded(line)?, dir),
         );
-        suite.for_release_if(line != Line::V34).add(
+        suite.add(
             format!("compacted::nothing_logical_changes_in_{tag}_data"),
             Needs::lines(&[line, Line::V36, Line::V37]).and_bbolt(),
             move |dir| nothing_changes(&*loaded(line)?, dir),

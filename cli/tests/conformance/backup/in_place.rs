@@ -24,16 +24,8 @@ const NO_FILES: &str = "ulimit -f 0";
 pub fn trials(suite: &mut Suite) {
     let needs = Needs::default().and_fixtures().and_tools(&["age-keygen"]);
     suite.add("in_place::reading_commands_write_no_file", needs, reading);
-    suite.for_release().add(
-        "in_place::serve_answers_as_a_server",
-        Needs::lines(&[Line::V37]),
-        serving,
-    );
-    suite.for_release().add(
-        "in_place::a_large_snapshot_needs_no_copy",
-        Needs::lines(&[Line::V37]),
-        large,
-    );
+    suite.add("in_place::serve_answers_as_a_server", Needs::lines(&[Line::V37]), serving);
+    suite.add("in_place::a_large_snapshot_needs_no_copy", Needs::lines(&[Line::V37]), large);
 }
 
 fn reading(dir: &Path) -> Result<()> {

@@ -25,14 +25,14 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("live::a_snapshot_of_{}_has_every_acknowledged_write", line.tag()),
             Needs::lines(&[line]),
             move |dir| under_load(line, dir),
         );
     }
     for line in Line::swept(&[Line::V34, Line::V37]) {
-        suite.for_release_if(line == Line::V34).add(
+        suite.add(
             format!("live::a_bad_network_never_spoils_a_backup_of_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| bad_network(line, dir),

@@ -37,16 +37,10 @@ const CLIENT: &str = "--cacert ca.crt --cert good.crt --key good.key";
 
 pub fn trials(suite: &mut Suite) {
     let needs = |line| Needs::lines(&[line]).and_tools(&["openssl"]);
-    suite.for_release().add(
-        "live_flags::every_invocation_ends_as_that_of_etcdctl",
-        needs(Line::V36),
-        matrix,
-    );
+    suite.add("live_flags::every_invocation_ends_as_that_of_etcdctl", needs(Line::V36), matrix);
     for line in Line::ALL {
         let name = format!("live_flags::certificates_and_users_of_{}_are_explained", line.tag());
-        suite
-            .for_release_if(line != Line::V37)
-            .add(name, needs(line), move |dir| explained(line, dir));
+        suite.add(name, needs(line), move |dir| explained(line, dir));
     }
 }
 

@@ -49,7 +49,7 @@ const PAGE: usize = 4096;
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["age-keygen"]);
     suite.add("one_pass::answers_are_equal_and_need_no_file", needs().and_fixtures(), alone);
-    suite.for_release().add("one_pass::backups_are_compared_with_a_member", needs(), with_member);
+    suite.add("one_pass::backups_are_compared_with_a_member", needs(), with_member);
     suite.add("one_pass::damaged_files_have_the_same_findings", needs(), damaged);
 }
 

@@ -21,9 +21,7 @@ pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let name = format!("peer_port::the_error_of_{}_asks_for_the_client_url", line.tag());
         let needs = Needs::lines(&[line]).and_tools(&["openssl"]);
-        suite
-            .for_release_if(line == Line::V34 || line == Line::V36)
-            .add(name, needs, move |dir| recognised(line, dir));
+        suite.add(name, needs, move |dir| recognised(line, dir));
     }
 }
 

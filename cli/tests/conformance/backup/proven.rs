@@ -32,11 +32,9 @@ pub fn trials(suite: &mut Suite) {
     );
     for (name, needs) in s3_servers().into_iter().take(1) {
         let needs = needs.and_lines(&[Line::V36]).and_tools(&["age-keygen"]);
-        suite.for_release().add(
-            "proven::a_fleet_in_a_bucket_is_pruned_and_shared",
-            needs,
-            move |dir| fleet(name, dir),
-        );
+        suite.add("proven::a_fleet_in_a_bucket_is_pruned_and_shared", needs, move |dir| {
+            fleet(name, dir)
+        });
     }
 }
 

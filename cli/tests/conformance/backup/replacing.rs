@@ -19,7 +19,7 @@ pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["age", "age-keygen", "zstd"]);
     for (form, words) in [("plain", "last.db"), ("encrypted", "last.db.zst.age --encrypt public")] {
         let name = format!("replacing::saves_from_a_busy_cluster_leave_one_file::{form}");
-        suite.for_gate().add(name, needs(), move |dir| busy_cluster(dir, words));
+        suite.add(name, needs(), move |dir| busy_cluster(dir, words));
     }
     suite.add("replacing::a_corrupt_member_fails_and_keeps_the_backup", needs(), corrupt_member);
     suite.add(
@@ -32,11 +32,7 @@ pub fn trials(suite: &mut Suite) {
         needs(),
         worse_files,
     );
-    suite.for_gate().add(
-        "replacing::a_higher_revision_is_kept_in_each_format",
-        needs(),
-        dropped_revision,
-    );
+    suite.add("replacing::a_higher_revision_is_kept_in_each_format", needs(), dropped_revision);
 }
 
 fn busy_cluster(dir: &Path, words: &str) -> Result<()> {

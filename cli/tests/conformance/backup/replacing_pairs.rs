@@ -83,7 +83,7 @@ const EXISTING: [(&str, &str, &str); 25] = [
 
 pub fn trials(suite: &mut Suite) {
     let needs = Needs::lines(&[Line::V36]).and_tools(&["age", "age-keygen", "gzip"]);
-    suite.for_gate().add("replacing::every_command_against_every_kind_of_file", needs, every_pair);
+    suite.add("replacing::every_command_against_every_kind_of_file", needs, every_pair);
 }
 
 fn every_pair(dir: &Path) -> Result<()> {

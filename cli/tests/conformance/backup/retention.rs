@@ -31,11 +31,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("retention::three_nodes_save_to_one_folder_at_once", needs(), at_once);
     for (server, needs) in s3_servers() {
         let name = format!("retention::three_nodes_prune_pairs_in_{server}");
-        suite.for_release_if(server == "moto_server").add(
-            &name,
-            needs.and_lines(&[Line::V36]),
-            move |dir| in_bucket(server, dir),
-        );
+        suite.add(&name, needs.and_lines(&[Line::V36]), move |dir| in_bucket(server, dir));
     }
 }
 

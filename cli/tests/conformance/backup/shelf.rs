@@ -14,7 +14,7 @@ pub fn trials(suite: &mut Suite) {
         Needs::default().and_fixtures(),
         pruning,
     );
-    suite.for_gate().add("shelf::a_few_nights_verify_everything", Needs::default(), nights);
+    suite.add("shelf::a_few_nights_verify_everything", Needs::default(), nights);
 }
 
 fn by_file_time(dir: &Path) -> Result<()> {

@@ -27,36 +27,19 @@ pub fn trials(suite: &mut Suite) {
                 move |dir| chunks(name, dir),
             );
         }
-        suite.for_release_if(name == "moto_server").add(
-            format!("stores::a_shelf_in_{name}"),
-            needs,
-            move |dir| in_server(name, dir),
-        );
+        suite.add(format!("stores::a_shelf_in_{name}"), needs, move |dir| in_server(name, dir));
     }
     let needs =
         Needs { stores: true, ..Needs::default() }.and_tools(&["azurite", "curl", "openssl"]);
-    suite.for_release().add("stores::a_shelf_in_azurite", needs.clone(), in_azure);
-    suite.for_gate().add(
-        "stores::empty_variables_count_as_unset_in_azurite",
-        needs,
-        empty_in_azure,
-    );
+    suite.add("stores::a_shelf_in_azurite", needs.clone(), in_azure);
+    suite.add("stores::empty_variables_count_as_unset_in_azurite", needs, empty_in_azure);
     let needs = Needs { stores: true, ..Needs::default() };
-    // This client needs the system's CA certificates, which a minimal root lacks.
-    suite.for_gate().add(
-        "stores::empty_variables_count_as_unset_for_google",
-        needs,
-        empty_for_google,
-    );
-    suite.for_gate().add(
-        "stores::a_shelf_in_files",
-        Needs { stores: true, ..Needs::default() },
-        |dir| {
-            let desk = Desk::new(dir);
-            shelf(&desk, "file://$PWD/shelf")?;
-            desk.ok("test -z \"$(find shelf -perm /077)\"").map(drop)
-        },
-    );
+    suite.add("stores::empty_variables_count_as_unset_for_google", needs, empty_for_google);
+    suite.add("stores::a_shelf_in_files", Needs { stores: true, ..Needs::default() }, |dir| {
+        let desk = Desk::new(dir);
+        shelf(&desk, "file://$PWD/shelf")?;
+        desk.ok("test -z \"$(find shelf -perm /077)\"").map(drop)
+    });
 }
 
 fn in_azure(dir: &Path) -> Result<()> {

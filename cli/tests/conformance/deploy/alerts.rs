@@ -30,11 +30,7 @@ const WEEK: usize = 7 * DAY;
 
 pub fn trials(suite: &mut Suite) {
     let needs = Needs::lines(&[Line::V36]).and_tools(&["openssl", "promtool"]);
-    suite.for_release().add(
-        "deploy::each_alert_fires_in_its_situation_and_in_no_other",
-        needs,
-        judged,
-    );
+    suite.add("deploy::each_alert_fires_in_its_situation_and_in_no_other", needs, judged);
 }
 
 /// Files of metrics.

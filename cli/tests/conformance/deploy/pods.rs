@@ -36,9 +36,7 @@ const IMAGE_TOOLS: &[&str] = &["buildah", "readelf", "ldd"];
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs { stores: true, ..Needs::lines(&[Line::V36]).and_kube() };
     let plain = needs().and_tools(TOOLS);
-    suite
-        .for_release()
-        .add("deploy::every_pod_does_its_job", plain, |dir| live(dir, Runtime::Plain));
+    suite.add("deploy::every_pod_does_its_job", plain, |dir| live(dir, Runtime::Plain));
     if is_long() {
         let needs =
             needs().and_tools(TOOLS).and_tools(IMAGE_TOOLS).and_abilities(&[Ability::Mounting]);

@@ -37,7 +37,7 @@ const STATES: &[&str] = &["live", "superseded", "deleted", "compacted"];
 const FIGURES: &[&str] = &["precision", "recall", "limit"];
 
 pub fn trials(suite: &mut Suite) {
-    suite.for_release().add("recovery::precision_and_recall", Needs::lines(&Line::ALL), measure);
+    suite.add("recovery::precision_and_recall", Needs::lines(&Line::ALL), measure);
     suite.add(
         "recovery::a_key_is_doubtful_if_its_change_depends_on_a_lost_key",
         Needs::lines(&[Line::V36]),

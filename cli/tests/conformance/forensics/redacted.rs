@@ -25,7 +25,7 @@ const WINDOW: usize = 8;
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V35).add(
+        suite.add(
             format!("redacted::no_secret_of_a_{}_server_is_in_the_copy", line.tag()),
             Needs::lines(&[line]).and_bbolt(),
             move |dir| no_secret_stays(line, dir),

@@ -28,18 +28,18 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("crashed::every_kind_of_request_is_replayed_as_{tag}_does"),
             Needs::lines(&[line, Line::V37]),
             move |dir| every_kind(line, dir),
         );
         // No seed fixes the moment of the kill, so these look for new failures.
-        suite.for_release().add(
+        suite.add(
             format!("crashed::at_random_moments_{tag}"),
             Needs::lines(&[line, Line::V37]),
             move |dir| at_random_moments(line, dir),
         );
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("crashed::fixture_crashed_{tag}_is_what_the_server_serves"),
             Needs::lines(&[line, Line::V37]).and_fixtures(),
             move |dir| fixture(&format!("crashed-{tag}"), line, dir),
@@ -64,7 +64,7 @@ pub fn trials(suite: &mut Suite) {
             move |dir| fixture(name, line, dir),
         );
     }
-    suite.for_release().add(
+    suite.add(
         "crashed::a_member_upgraded_from_34_to_37_with_a_crash_in_every_step",
         Needs::lines(&Line::ALL),
         upgraded,

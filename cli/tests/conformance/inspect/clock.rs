@@ -32,7 +32,7 @@ pub fn trials(suite: &mut Suite) {
             move |dir| two_runs(line, dir),
         );
     }
-    suite.for_release().add(
+    suite.add(
         "clock::a_real_control_plane_wrote_when_the_file_says",
         Needs::lines(&[Line::V36]).and_kube(),
         kubernetes,

@@ -11,7 +11,7 @@ use crate::support::{
     dataset::seed,
     gateway::{Reply, key},
     kill_under_load::LAZY,
-    peers::{Line, Needs},
+    peers::{ETCD_3_5_35, Line, Needs},
     server::{Member, Spec, free_url},
     suite::{Suite, is_long},
     workdir::Desk,
@@ -36,7 +36,8 @@ const STORIES: [(&str, &str); 6] = [
 pub fn trials(suite: &mut Suite) {
     for (name, story) in STORIES {
         let name = format!("divergent::no_damage_if_{name}");
-        suite.add(name, Needs::lines(&[Line::V35]), move |dir| is_healthy(story, dir));
+        let needs = Needs::lines(&[Line::V35]).and_tools(older_release_for(story).as_slice());
+        suite.add(name, needs, move |dir| is_healthy(story, dir));
     }
     if is_long() {
         suite.add(
@@ -45,6 +46,11 @@ pub fn trials(suite: &mut Suite) {
             random_stories,
         );
     }
+}
+
+/// The stories with an alarm need a release that then skips the permission check.
+fn older_release_for(story: &str) -> Option<&'static str> {
+    story.contains("alarm").then_some(ETCD_3_5_35)
 }
 
 fn random_stories(dir: &Path) -> Result<()> {
@@ -73,7 +79,11 @@ fn is_healthy(story: &str, dir: &Path) -> Result<()> {
 
 fn live(story: &str, desk: &Desk) -> Result<()> {
     let spec = Spec::single(Line::V35, &desk.dir.join("data"), &free_url()?);
-    let spec = Spec { extra: LAZY.map(Into::into).into(), ..spec };
+    let spec = Spec {
+        extra: LAZY.map(Into::into).into(),
+        older_release: older_release_for(story),
+        ..spec
+    };
     let mut member = Member::start(spec.clone())?;
     let put = |name: &str, value: &[u8]| json!({"key": key(name.as_bytes()), "value": key(value)});
     member.gateway().call("kv/put", &put("first", b"<first>"))?;

@@ -41,12 +41,12 @@ pub fn trials(suite: &mut Suite) {
                 as_bbolt_sees(&set.db())
             },
         );
-        suite.for_release_if(line != Line::V34).add(
+        suite.add(
             format!("inside::top_of_{tag}_data_promises_what_a_compaction_gives_back"),
             Needs::lines(&[line]).and_bbolt(),
             move |dir| promises(&*loaded(line)?, dir),
         );
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("inside::log_and_history_are_what_a_server_of_{tag}_tells"),
             Needs::lines(&[line]),
             move |dir| told(&*loaded(line)?, dir),

@@ -8,6 +8,7 @@ pub mod inside;
 pub mod kv;
 pub mod locked;
 pub mod numbers;
+pub mod patch_releases;
 pub mod promoted;
 mod server_flags;
 pub mod threads;
@@ -34,6 +35,7 @@ pub fn trials(suite: &mut Suite) {
     torn::trials(suite);
     uncommitted::trials(suite);
     promoted::trials(suite);
+    patch_releases::trials(suite);
     versions::trials(suite);
     v2data::trials(suite);
 }

@@ -20,7 +20,7 @@ pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]);
     suite.add("server_flags::two_learners_need_a_higher_limit", needs(), learners);
     suite.add("server_flags::a_proxy_is_no_unreachable_member", needs(), proxy);
-    suite.for_gate().add("server_flags::top_names_the_flags_that_shrink_a_wal", needs(), large_wal);
+    suite.add("server_flags::top_names_the_flags_that_shrink_a_wal", needs(), large_wal);
 }
 
 fn start(dir: &Path, flags: &[&str]) -> Result<Member> {

@@ -34,7 +34,7 @@ pub fn trials(suite: &mut Suite) {
             },
         );
     }
-    suite.for_release().add(
+    suite.add(
         "threads::reports_of_damage_do_not_depend_on_threads",
         Needs::lines(&[Line::V36]),
         |dir| {

@@ -24,7 +24,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V35).add(
+        suite.add(
             format!("torn::what_{}_repairs_and_what_it_refuses", line.tag()),
             Needs::lines(&[line]).and_fixtures(),
             move |dir| samples(line, dir),

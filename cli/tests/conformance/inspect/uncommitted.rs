@@ -29,14 +29,14 @@ const ALL: [&str; 2] = ["--commit", "all"];
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("uncommitted::entries_of_a_{}_leader_are_shown_and_counted", line.tag()),
             Needs::lines(&[line]),
             move |dir| lonely_leader(line, dir),
         );
     }
     for line in [Line::V35, Line::V36] {
-        suite.for_release_if(line == Line::V35).add(
+        suite.add(
             format!("uncommitted::fixture_cluster3_{}_is_what_its_members_said", line.tag()),
             Needs::lines(&[line]).and_fixtures(),
             move |dir| fixture(line, dir),
@@ -219,7 +219,8 @@ fn fixture(line: Line, dir: &Path) -> Result<()> {
             let told = codes.iter().any(|told| told == code);
             ensure!(told == is, "{}: {code} is told: {told}", what());
         }
-        ensure!(text(&fixture.facts["etcd"]).starts_with(line.release()), "another version");
+        let recorded_by = format!("etcd-{}", text(&fixture.facts["etcd"]));
+        ensure!(recorded_by.starts_with(line.folder()), "another release line");
     }
     for voter in ["n0", "n1"] {
         let mut spec = Spec::single(line, &fixture.root.join(voter), &free_url()?);

@@ -25,13 +25,13 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in [Line::V34, Line::V35] {
         for (how, snapshot_count) in [("log", 100_000), ("snapfiles", 50)] {
-            suite.for_release_if(line == Line::V34).add(
+            suite.add(
                 format!("v2data::keys_of_{}_from_{how}_are_those_it_serves", line.tag()),
                 Needs::lines(&[line]),
                 move |dir| random_requests(line, snapshot_count, dir),
             );
         }
-        suite.for_release_if(line == Line::V34).add(
+        suite.add(
             format!("v2data::etcd_3_6_starts_on_data_of_{}_as_said", line.tag()),
             Needs::lines(&[line, Line::V36]),
             move |dir| content_decides(line, dir),
@@ -354,9 +354,9 @@ fn held_against_3_6(line: Line, story: &Story, dir: &Path) -> Result<()> {
     let info = ours::succeed(&ours::words(&["info", "-w", "json"], &spec.data_dir, &[]))?;
     let info: Value = serde_json::from_slice(&info.stdout)?;
     let servers = info["servers"].as_array().context("no servers")?;
-    let of_36 = servers.iter().find(|server| server["version"] == json!("3.6.16"));
-    let starts = of_36.context("3.6.16 is not listed")?["starts"] == json!(true);
-    ensure!(starts == story.said.is_empty(), "info says of 3.6.16: {of_36:?}");
+    let of_36 = servers.iter().find(|server| server["version"] == json!(Line::V36.release()));
+    let starts = of_36.context("3.6 is not listed")?["starts"] == json!(true);
+    ensure!(starts == story.said.is_empty(), "info says of 3.6: {of_36:?}");
     for command in ["doctor", "verify"] {
         let ran = ours::succeed(&ours::words(&[command, "-w", "json"], &spec.data_dir, &[]))?;
         let answer: Value = serde_json::from_slice(&ran.stdout)?;
@@ -372,7 +372,7 @@ fn held_against_3_6(line: Line, story: &Story, dir: &Path) -> Result<()> {
     let mut member =
         Member::spawn(Spec { line: Line::V36, data_dir: copy, extra: Vec::new(), ..spec })?;
     let healthy = member.wait_until_healthy();
-    ensure!(healthy.is_ok() == starts, "3.6.16 starts: {}, said {starts}", healthy.is_ok());
+    ensure!(healthy.is_ok() == starts, "3.6 starts: {}, said {starts}", healthy.is_ok());
     if !starts {
         let log = member.log()?;
         let why = ["disallowed custom content in v2store", "disallowed v2 WAL"];

@@ -21,11 +21,7 @@ pub fn trials(suite: &mut Suite) {
     let needs = Needs::default().and_fixtures().and_kube_audit();
     suite.add("kube_changes::kubernetes_reads_reconstructed_logs", needs, read_by_kubernetes);
     let needs = Needs::lines(&[Line::V36]).and_fixtures().and_kube();
-    suite.for_release().add(
-        "kube_changes::events_are_those_of_the_api_server",
-        needs,
-        as_the_api_server_says,
-    );
+    suite.add("kube_changes::events_are_those_of_the_api_server", needs, as_the_api_server_says);
 }
 
 /// The events of a file.

@@ -61,11 +61,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("kube_check::no_object_of_a_sound_store_is_named", plain().and_fixtures(), sound);
     suite.add("kube_check::only_what_may_be_newer_is_a_warning", Needs::lines(&[Line::V36]), newer);
     suite.add("kube_check::the_printed_repairs_work", real(), repairs);
-    suite.for_release().add(
-        "kube_check::seeded_changes_that_fail_a_list_are_named",
-        real(),
-        seeded,
-    );
+    suite.add("kube_check::seeded_changes_that_fail_a_list_are_named", real(), seeded);
 }
 
 fn named(dir: &Path) -> Result<()> {

@@ -26,7 +26,7 @@ pub fn trials(suite: &mut Suite) {
     let needs = || Needs::default().and_tools(&["zstd"]);
     suite.add("kube_namespace::only_what_people_created_is_printed", needs(), selected);
     let needs = Needs::lines(&[Line::V36]).and_tools(&["zstd"]).and_kube();
-    suite.for_release().add(
+    suite.add(
         "kube_namespace::it_comes_back_without_a_second_pod_or_pending_claim",
         needs,
         applied,

@@ -23,7 +23,7 @@ use crate::{
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_fixtures();
-    suite.for_release().add(
+    suite.add(
         "kube_objects::all_objects_of_a_new_cluster_equal_kubectls",
         needs().and_kube(),
         new_cluster,

@@ -28,11 +28,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("kube_stores::deleted_routes_are_found", with_etcd(), deleted_routes);
     suite.add("kube_stores::every_object_is_read_or_counted", with_etcd(), shared);
     suite.add("kube_stores::values_of_an_unknown_kms_plugin_give_exit_code_1", with_etcd(), kms);
-    suite.for_release().add(
-        "kube_stores::kube_up_finds_the_prefix_and_explains_scratch",
-        plain().and_kube(),
-        up,
-    );
+    suite.add("kube_stores::kube_up_finds_the_prefix_and_explains_scratch", plain().and_kube(), up);
 }
 
 fn routes(dir: &Path) -> Result<()> {

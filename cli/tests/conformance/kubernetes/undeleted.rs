@@ -31,12 +31,12 @@ pub fn trials(suite: &mut Suite) {
         compacted,
     );
     let needs = || Needs::lines(&[Line::V36]).and_fixtures().and_kube();
-    suite.for_release().add("undeleted::objects_of_many_kinds_come_back", needs(), many_kinds);
+    suite.add("undeleted::objects_of_many_kinds_come_back", needs(), many_kinds);
     suite.add("undeleted::a_clean_export_is_accepted", needs(), exported);
     for name in ["kube-36", "kube-37-secretbox"] {
         let title =
             format!("undeleted::another_cluster_accepts_those_of_{}", name.replace('-', "_"));
-        suite.for_release().add(title, needs(), move |dir| another_cluster(name, dir));
+        suite.add(title, needs(), move |dir| another_cluster(name, dir));
     }
 }
 

@@ -27,7 +27,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     let all = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["zstd", "curl", "openssl"]);
-    suite.for_release().add("benched::every_release_and_tool_is_in_one_table", all, releases);
+    suite.add("benched::every_release_and_tool_is_in_one_table", all, releases);
     let unpackers = Needs::lines(&[Line::V36]).and_tools(&["zstd", "age", "age-keygen"]);
     suite.add("benched::the_tools_get_a_plain_file_of_every_input", unpackers, forms);
     suite.add("benched::a_program_that_fails_gets_no_time", Needs::default(), failing);

@@ -39,11 +39,7 @@ pub fn trials(suite: &mut Suite) {
     });
     suite.add("book::a_drill_types_every_command_for_a_node", Needs::default(), |_| drilled());
     suite.add("book::korean_pages_have_the_same_commands", Needs::default(), |_| translations());
-    suite.for_gate().add(
-        "book::every_command_has_a_man_page_and_a_valid_example",
-        Needs::default(),
-        help,
-    );
+    suite.add("book::every_command_has_a_man_page_and_a_valid_example", Needs::default(), help);
     // The first test reports the errors that are ignored here.
     for page in english().unwrap_or_default() {
         let all = examples(&page).unwrap_or_default();
@@ -57,11 +53,7 @@ pub fn trials(suite: &mut Suite) {
         let name = format!("book::commands_of_{}_work", page.replace(['/', '.', '-'], "_"));
         if plain.len() < all.len() {
             let needs = needs.clone().and_kube();
-            suite.for_release_if(page == "cli/docs/kubernetes.md").add(
-                format!("{name}_with_kubectl"),
-                needs,
-                move |dir| follow(&all, dir),
-            );
+            suite.add(format!("{name}_with_kubectl"), needs, move |dir| follow(&all, dir));
         }
         if !plain.is_empty() {
             suite.add(name, needs, move |dir| follow(&plain, dir));

@@ -22,7 +22,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V34).add(
+        suite.add(
             format!("nights::nothing_acknowledged_is_lost_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| nights(line, dir),

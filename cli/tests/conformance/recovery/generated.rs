@@ -40,11 +40,9 @@ pub fn trials(suite: &mut Suite) {
     for number in 0..count {
         let line = Line::ALL[number % Line::ALL.len()];
         let rng = Rng::with_seed(first.wrapping_mul(1009).wrapping_add(number as u64));
-        suite.for_release_if(number == 0).add(
-            format!("generated::night_{number:03}"),
-            Needs::lines(&[line]),
-            move |dir| night(line, rng, dir),
-        );
+        suite.add(format!("generated::night_{number:03}"), Needs::lines(&[line]), move |dir| {
+            night(line, rng, dir)
+        });
     }
 }
 

@@ -30,24 +30,24 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.for_release_if(line != Line::V35).add(
+        suite.add(
             format!("histories::a_forced_new_cluster_of_{tag}_is_a_history_of_its_own"),
             Needs::lines(&[line]),
             move |dir| rounds(line, dir, forced),
         );
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("histories::a_restore_of_{tag}_with_the_old_token_is_a_history_of_its_own"),
             Needs::lines(&[line]),
             move |dir| rounds(line, dir, restored_with_the_old_token),
         );
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("histories::an_older_copy_of_a_{tag}_member_votes_once"),
             Needs::lines(&[line]),
             move |dir| rounds(line, dir, older_copy),
         );
     }
     for line in [Line::V34, Line::V36] {
-        suite.for_release_if(line == Line::V36).add(
+        suite.add(
             format!("histories::a_snapshot_of_{}_beside_a_member", line.tag()),
             Needs::lines(&[line]),
             move |dir| rounds(line, dir, snapshot_beside),

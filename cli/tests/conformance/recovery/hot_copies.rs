@@ -38,12 +38,12 @@ const AT_ONCE: usize = 100;
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::swept(&[Line::V34, Line::V36]) {
-        suite.for_release_if(line == Line::V36).add(
+        suite.add(
             format!("hot_copies::of_a_running_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| running(line, dir),
         );
-        suite.for_release_if(line == Line::V34).add(
+        suite.add(
             format!("hot_copies::{}_killed_while_it_compacts", line.tag()),
             Needs::lines(&[line]),
             move |dir| killed(line, dir),

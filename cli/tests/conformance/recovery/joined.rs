@@ -25,11 +25,7 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let name = format!("joined::damaged_members_of_{}_give_their_hashkv", line.tag());
-        suite.for_release_if(line != Line::V36).add_isolated(
-            name,
-            Needs::lines(&[line]),
-            move |dir| sample(line, dir),
-        );
+        suite.add_isolated(name, Needs::lines(&[line]), move |dir| sample(line, dir));
     }
 }
 

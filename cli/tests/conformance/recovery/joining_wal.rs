@@ -27,11 +27,7 @@ pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         for (way, is_restored) in [("the_log", false), ("a_snapshot", true)] {
             let name = format!("joining_wal::{}_catches_up_by_{way}", line.tag());
-            suite.for_release_if(is_restored && line != Line::V35).add(
-                name,
-                Needs::lines(&[line]),
-                move |dir| joined(line, is_restored, dir),
-            );
+            suite.add(name, Needs::lines(&[line]), move |dir| joined(line, is_restored, dir));
         }
     }
 }

@@ -35,12 +35,12 @@ enum On {
 pub fn trials(suite: &mut Suite) {
     // 3.4 keeps 5,000 entries for members that are behind, and only sends a snapshot after that.
     for line in [Line::V35, Line::V36, Line::V37] {
-        for (what, on, line_in_gate) in [
-            ("the_db_of_another", On::Db, Line::V36),
-            ("the_db_and_log_of_another", On::DbAndItsLog, Line::V35),
-            ("a_snapshot", On::Snapshot, Line::V37),
+        for (what, on) in [
+            ("the_db_of_another", On::Db),
+            ("the_db_and_log_of_another", On::DbAndItsLog),
+            ("a_snapshot", On::Snapshot),
         ] {
-            suite.for_release_if(line != line_in_gate).add(
+            suite.add(
                 format!("lent::the_log_of_one_{}_member_on_{what}", line.tag()),
                 Needs::lines(&[line]),
                 move |dir| rounds(line, on, dir),

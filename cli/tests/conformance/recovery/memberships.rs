@@ -24,12 +24,12 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::swept(&[Line::V34, Line::V37]) {
-        suite.for_release_if(line == Line::V34).add(
+        suite.add(
             format!("memberships::a_member_that_was_being_added_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| added(line, dir),
         );
-        suite.for_release_if(line == Line::V34).add(
+        suite.add(
             format!("memberships::a_member_that_was_removed_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| removed(line, dir),

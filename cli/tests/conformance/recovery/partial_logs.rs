@@ -30,7 +30,7 @@ use crate::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V34).add(
+        suite.add(
             format!("partial_logs::show_changed_values_in_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| (0..rounds()).try_for_each(|round| changed(line, round, dir)),

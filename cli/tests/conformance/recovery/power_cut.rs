@@ -35,7 +35,7 @@ const SECTOR: usize = 512;
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V34).add(
+        suite.add(
             format!("power_cut::what_{}_synced_is_kept", line.tag()),
             Needs::lines(&[line]).and_bbolt(),
             move |dir| cuts(line, dir),

@@ -46,7 +46,7 @@ const SECTOR: usize = 512;
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("rebuilt::as_{}_rebuilds_a_lost_db", line.tag()),
             Needs::lines(&[line]),
             move |dir| lost(line, dir),

@@ -12,12 +12,14 @@ use super::ward::{Node, Ward, eventually};
 use crate::support::{
     gateway::{Reply, key, list, text},
     ours,
-    peers::{Line, Needs, programs},
+    peers::{ETCD_3_7_3, Line, Needs, programs},
     server::{Member, tied},
     suite::{Suite, is_long},
 };
 
 const SNAPSHOTS: &[&str] = &["--snapshot-count=15"];
+/// The message that only an older patch release prints.
+const V2_REQUEST: &str = "v2-request";
 const JOINS: &str = "--initial-cluster-state=existing";
 
 /// A message, a release that prints it, and the damage to the files of a stopped member.
@@ -68,10 +70,9 @@ const STORIES: [(&str, Story); 12] = [
 ];
 
 /// These use recorded addresses, or mount a file system.
-const ISOLATED: [(&str, Story); 6] = [
+const ISOLATED: [(&str, Story); 5] = [
     ("disk-full", disk_full),
     ("downgrade", |dir, id| refused(dir, id, Line::V35, "refusing-release-unnamed", 50)),
-    ("v2-request", |dir, id| refused(dir, id, Line::V37, "refusing-release-unnamed", 50)),
     ("member-unknown", |dir, id| refused(dir, id, Line::V36, "healthy-but-panics", 100)),
     ("lost-promotion", lost_promotion),
     ("removed", removed),
@@ -95,6 +96,9 @@ pub fn trials(suite: &mut Suite) {
     for (id, story) in ISOLATED {
         suite.add_isolated(name(id), needs(), move |dir| ended(story(dir, id)?));
     }
+    suite.add_isolated(name(V2_REQUEST), needs().and_tools(&[ETCD_3_7_3]), |dir| {
+        ended(v2_request(dir, V2_REQUEST)?)
+    });
     suite.add_isolated(name("nospace_of_three_running_members"), needs(), nospace_of_three);
     suite.add_isolated(name("a_removal_with_all_dirs"), needs(), |dir| {
         let mut ward = one_member_down(dir)?;
@@ -104,8 +108,8 @@ pub fn trials(suite: &mut Suite) {
     suite.add("troubles::every_message_has_a_test", Needs::default(), |_| {
         let stories =
             STORIES.iter().chain(&ISOLATED).map(|(id, _)| *id).chain(super::complaints::ids());
-        let tested =
-            BTreeSet::from_iter(stories.chain(DAMAGE.map(|(id, ..)| id)).map(String::from));
+        let others = DAMAGE.map(|(id, ..)| id).into_iter().chain([V2_REQUEST]);
+        let tested = BTreeSet::from_iter(stories.chain(others).map(String::from));
         let known = BTreeSet::from_iter(list(&known()?).iter().map(|one| text(&one["id"])));
         ensure!(known == tested, "{:?}", known.symmetric_difference(&tested));
         Ok(())
@@ -263,6 +267,14 @@ fn nospace_of_three(dir: &Path) -> Result<()> {
 fn refused(dir: &Path, id: &str, line: Line, case: &str, keys: usize) -> Result<Ward> {
     let ward = treated(Ward::recorded(dir, line, case, &["data"])?, id)?;
     ensure!(ward.is_well()? == keys);
+    Ok(ward)
+}
+
+fn v2_request(dir: &Path, id: &str) -> Result<Ward> {
+    let mut ward = Ward::recorded(dir, Line::V37, "refusing-release-unnamed", &["data"])?;
+    ward.nodes[0].spec.older_release = Some(ETCD_3_7_3);
+    let ward = treated(ward, id)?;
+    ensure!(ward.is_well()? == 50);
     Ok(ward)
 }
 

@@ -148,7 +148,9 @@ impl Ward {
 
     /// Fills in the words in capitals, and directs etcdctl at the last member.
     fn filled(&self, command: &str) -> String {
-        let Spec { line, name, data_dir, peer_url, .. } = &self.nodes[0].spec;
+        let Spec { line, older_release, name, data_dir, peer_url, .. } = &self.nodes[0].spec;
+        let older_version = older_release.map(|it| it.trim_prefix("etcd-").trim_suffix("/etcd"));
+        let version = older_version.unwrap_or(line.release().trim_end_matches('.'));
         let others = Vec::from_iter(
             self.nodes[1..].iter().map(|node| node.spec.data_dir.display().to_string()),
         );
@@ -156,7 +158,7 @@ impl Ward {
             ("OTHER-DATA-DIRS", others.join(" ")),
             ("DATA-DIR", data_dir.display().to_string()),
             ("BACKUP", self.dir.join("backup.db").display().to_string()),
-            ("VERSION", line.release().trim_end_matches('.').to_owned()),
+            ("VERSION", version.to_owned()),
             (" NAME", format!(" {name}")),
             ("PEER-URL", peer_url.clone()),
             (" USER", " $(id -u)".to_owned()),

@@ -29,7 +29,7 @@ pub fn trials(suite: &mut Suite) {
         for server in Line::ALL {
             let later = is_long() && server > line;
             if server == line || later {
-                suite.for_release_if(line != Line::V35).add(
+                suite.add(
                     format!(
                         "all_members::three_of_{}_data_form_a_cluster_on_{}",
                         line.tag(),

@@ -32,7 +32,7 @@ pub fn trials(suite: &mut Suite) {
         (Line::V36, Line::V36),
         (Line::V37, Line::V37),
     ] {
-        suite.for_release_if(data != Line::V34).add(
+        suite.add(
             format!("bumped::{}_data_behaves_as_from_etcdutl_{}", data.tag(), tool.tag()),
             Needs::lines(&[data, tool]),
             move |dir| behaves_as_peer(&*loaded(data)?, tool, dir),

@@ -32,23 +32,23 @@ const KUBERNETES_KEY: &str = "/registry/namespaces/kube-system";
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("defaults::plain_compressed_and_encrypted_copies_form_one_cluster_{tag}"),
             Needs::lines(&[line]).and_tools(&["age-keygen"]),
             move |dir| copies_form_one_cluster(line, dir),
         );
-        suite.for_release_if(line != Line::V35).add(
+        suite.add(
             format!("defaults::recover_finds_the_backup_and_the_bump_by_the_id_{tag}"),
             Needs::lines(&[line]),
             move |dir| recover_continues(line, dir),
         );
     }
-    suite.for_gate().add(
+    suite.add(
         "defaults::members_with_other_data_are_rejected",
         Needs::lines(&[Line::V36]),
         others_are_rejected,
     );
-    suite.for_gate().add(
+    suite.add(
         "defaults::a_running_api_server_lists_the_restored_objects",
         Needs::lines(&[Line::V36]).and_kube(),
         api_server_drops_its_cache,

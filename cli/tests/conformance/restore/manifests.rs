@@ -39,20 +39,18 @@ const WRITTEN_BY: [(Line, [&str; 3]); 2] = [
 type Test = fn(&Dataset, &[Node]) -> Result<()>;
 
 pub fn trials(suite: &mut Suite) {
-    let tests: [(&str, Test, Line); 4] = [
-        ("a_node_starts_alone", alone, Line::V35),
-        ("nodes_restored_one_by_one_form_a_cluster", one_by_one, Line::V35),
-        ("nodes_restored_together_form_a_cluster", together, Line::V36),
-        ("a_node_without_its_data_dir_joins_the_others", without_copy, Line::V35),
+    let tests: [(&str, Test); 4] = [
+        ("a_node_starts_alone", alone),
+        ("nodes_restored_one_by_one_form_a_cluster", one_by_one),
+        ("nodes_restored_together_form_a_cluster", together),
+        ("a_node_without_its_data_dir_joins_the_others", without_copy),
     ];
     for (line, manifests) in WRITTEN_BY {
-        for (name, test, line_in_gate) in tests {
+        for (name, test) in tests {
             let name = format!("manifests::{name}_on_{}", line.tag());
-            suite.for_release_if(line != line_in_gate).add(
-                name,
-                Needs::lines(&[line]).and_tools(&["openssl"]),
-                move |dir| test(&*loaded(line)?, &nodes(line, &manifests, dir)?),
-            );
+            suite.add(name, Needs::lines(&[line]).and_tools(&["openssl"]), move |dir| {
+                test(&*loaded(line)?, &nodes(line, &manifests, dir)?)
+            });
         }
     }
 }

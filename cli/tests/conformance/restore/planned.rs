@@ -38,7 +38,7 @@ const WRITING: [(&str, &[&str]); 12] = [
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("planned::a_dry_run_announces_what_{}_data_becomes", line.tag()),
             Needs::lines(&[line]),
             move |dir| {

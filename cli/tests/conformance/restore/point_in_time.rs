@@ -26,12 +26,12 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("point_in_time::a_server_is_what_it_was_at_random_revisions_on_{tag}"),
             Needs::lines(&[line]).and_bbolt(),
             move |dir| is_what_it_was(&*loaded(line)?, dir),
         );
-        suite.for_release_if(line != Line::V34).add(
+        suite.add(
             format!("point_in_time::keys_without_their_lease_are_treated_as_told_on_{tag}"),
             Needs::lines(&[line]).and_bbolt(),
             move |dir| orphans(&*story::of(line)?, dir),

@@ -35,26 +35,14 @@ pub fn trials(suite: &mut Suite) {
         suite.add(name("the_db_is_what_a_server_compacts"), needs(), move |dir| {
             as_compacted(line, dir)
         });
-        suite.for_release_if(line != Line::V35).add(
-            name("both_tools_form_one_cluster"),
-            needs(),
-            move |dir| mixed(line, dir),
-        );
+        suite.add(name("both_tools_form_one_cluster"), needs(), move |dir| mixed(line, dir));
     }
     let needs = Needs::lines(&[Line::V37]).and_tools(&["age-keygen"]);
     suite.add("ready::every_packing_gives_the_same_db", needs, packings);
     let counted = Needs::default().and_abilities(&[Ability::CountingReads]);
-    suite.for_gate().add("ready::the_db_is_in_the_page_cache", counted, |_| cached());
-    suite.for_release().add(
-        "ready::verify_needs_no_memory_for_each_key",
-        Needs::default(),
-        many_keys,
-    );
-    suite.for_release().add(
-        "ready::a_compressed_snapshot_is_not_unpacked",
-        Needs::default(),
-        in_place,
-    );
+    suite.add("ready::the_db_is_in_the_page_cache", counted, |_| cached());
+    suite.add("ready::verify_needs_no_memory_for_each_key", Needs::default(), many_keys);
+    suite.add("ready::a_compressed_snapshot_is_not_unpacked", Needs::default(), in_place);
 }
 
 /// Debian's 3.4 cannot raise the revision.

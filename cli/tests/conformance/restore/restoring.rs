@@ -31,7 +31,7 @@ pub fn trials(suite: &mut Suite) {
                 move |dir| one_member(&*loaded(data)?, server, dir),
             );
             if is_long() || server == data || server == Line::V37 {
-                suite.for_release_if((data, server) != (Line::V34, Line::V37)).add(
+                suite.add(
                     format!("restoring::three_members_of_{from}_data_serve_everything_on_{on}"),
                     Needs::lines(&[data, server]),
                     move |dir| three_members(&*loaded(data)?, server, dir),
@@ -45,7 +45,7 @@ pub fn trials(suite: &mut Suite) {
         );
     }
     for line in [Line::V35, Line::V36, Line::V37] {
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("restoring::ids_and_wal_equal_those_of_etcdutl_{}", line.tag()),
             Needs::lines(&[line]),
             move |dir| same_wal_as_peer(&*loaded(line)?, dir),

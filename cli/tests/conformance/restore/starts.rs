@@ -23,7 +23,7 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.for_release_if(line != Line::V36).add(
+        suite.add(
             format!("starts::a_peer_url_with_a_host_name_boots_on_{tag}"),
             Needs::lines(&[line]).and_tools(&["openssl"]),
             move |dir| host_names(&*loaded(line)?, dir),

@@ -62,13 +62,9 @@ const PLACES: &str = r#"
 pub fn trials(suite: &mut Suite) {
     let needs =
         Needs::lines(&[Line::V36]).and_tools(&["helm", "openssl"]).and_kube().and_fixtures();
-    suite.for_release().add(
-        "search::a_marker_is_found_in_each_kind_of_place_and_nowhere_else",
-        needs,
-        planted,
-    );
+    suite.add("search::a_marker_is_found_in_each_kind_of_place_and_nowhere_else", needs, planted);
     let needs = Needs::default().and_fixtures();
-    suite.for_release().add(
+    suite.add(
         "search::texts_numbers_and_times_are_found_where_kubectl_shows_them",
         needs,
         as_kubectl,

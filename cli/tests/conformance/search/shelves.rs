@@ -28,11 +28,9 @@ pub fn trials(suite: &mut Suite) {
         week,
     );
     for (name, needs) in s3_servers() {
-        suite.for_release_if(name == "moto_server").add(
-            format!("search::a_prefix_in_{name}_is_a_shelf"),
-            needs,
-            move |dir| bucket(name, dir),
-        );
+        suite.add(format!("search::a_prefix_in_{name}_is_a_shelf"), needs, move |dir| {
+            bucket(name, dir)
+        });
     }
 }
 

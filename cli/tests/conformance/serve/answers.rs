@@ -31,12 +31,12 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::swept(&[Line::V34, Line::V37]) {
-        suite.for_release_if(line == Line::V34).add(
+        suite.add(
             format!("serve::every_etcdctl_reads_what_a_server_of_{}_answers", line.tag()),
             Needs::lines(&Line::ALL),
             move |dir| reads(&*loaded(line)?, dir),
         );
-        suite.for_release_if(line == Line::V37).add(
+        suite.add(
             format!("serve::watches_tell_what_a_server_of_{}_tells", line.tag()),
             Needs::lines(&Line::ALL),
             move |dir| watches(&*loaded(line)?, dir),
@@ -45,7 +45,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("serve::a_snapshot_is_what_save_writes", Needs::lines(&Line::ALL), |dir| {
         snapshots(&*loaded(Line::V36)?, dir)
     });
-    suite.for_release().add(
+    suite.add(
         "serve::thousands_of_useless_clients_lose_their_places",
         Needs::lines(&[Line::V36]),
         |_| useless_clients(),

@@ -28,7 +28,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in [Line::V36, Line::V37] {
-        suite.for_release_if(line == Line::V37).add(
+        suite.add(
             format!("scratch::answers_are_those_of_a_server_of_{}", line.tag()),
             Needs::lines(&[line, Line::V37]),
             move |dir| answers(&*loaded(line)?, dir),
@@ -39,7 +39,7 @@ pub fn trials(suite: &mut Suite) {
         Needs::lines(&[Line::V36]),
         expires,
     );
-    suite.for_release().add(
+    suite.add(
         "scratch::an_api_server_repairs_a_store",
         Needs::lines(&[Line::V36]).and_fixtures().and_kube(),
         repairs,
@@ -49,7 +49,7 @@ pub fn trials(suite: &mut Suite) {
         Needs::lines(&[Line::V37]),
         stays,
     );
-    suite.for_release().add(
+    suite.add(
         "scratch::large_requests_are_refused_as_by_a_server",
         Needs::lines(&[Line::V37]),
         large,

@@ -31,6 +31,7 @@ impl From<&Dataset> for Expected {
 pub fn spec(line: Line, flags: &RestoreFlags) -> Spec {
     Spec {
         line,
+        older_release: None,
         name: flags.name.clone(),
         data_dir: flags.data_dir.clone(),
         wal_dir: flags.wal_dir.clone(),

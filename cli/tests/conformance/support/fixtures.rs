@@ -61,15 +61,10 @@ pub fn trials(suite: &mut Suite) {
         suite.add(title("reads_as_its_record_says"), Needs::default(), move |dir| {
             as_recorded(&Fixture::unpack(&first, dir)?)
         });
-        let has_many_releases =
-            ["clean-", "cluster3-", "crashed-"].iter().any(|kind| name.starts_with(kind));
-        let is_in_gate = !has_many_releases || name == "clean-37" || name == "crashed-36";
-        suite.for_release_if(!is_in_gate).add(
-            title("numbers_equal_every_etcdutl"),
-            Needs::lines(&Line::ALL),
-            move |dir| as_peers_say(&Fixture::unpack(&second, dir)?),
-        );
-        suite.for_release_if(name == "cluster3-36").add(
+        suite.add(title("numbers_equal_every_etcdutl"), Needs::lines(&Line::ALL), move |dir| {
+            as_peers_say(&Fixture::unpack(&second, dir)?)
+        });
+        suite.add(
             title("can_be_saved_for_every_etcdutl"),
             Needs::lines(&Line::ALL).and_bbolt(),
             move |dir| saved_is_accepted(&Fixture::unpack(&third, dir)?, dir),

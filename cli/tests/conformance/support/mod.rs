@@ -29,6 +29,7 @@ pub mod kill_under_load;
 #[path = "../../../../engine/tests/it/kubectl.rs"]
 pub mod kubectl;
 pub mod ledger;
+pub mod levels;
 pub mod limited;
 pub mod load;
 pub mod logged;

@@ -14,14 +14,14 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V35).add(
+        suite.add(
             format!("oracles::peers_agree_on_{}_data", line.tag()),
             Needs::lines(&Line::ALL).and_bbolt(),
             move |_| peers_agree(&*loaded(line)?),
         );
     }
     for (data, server) in [(Line::V35, Line::V35), (Line::V36, Line::V34), (Line::V37, Line::V37)] {
-        suite.for_release_if(data == server).add(
+        suite.add(
             format!("oracles::etcdutl_restore_of_{}_data_boots_{}", data.tag(), server.tag()),
             Needs::lines(&[data, server]),
             move |dir| {

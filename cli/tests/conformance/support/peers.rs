@@ -54,9 +54,9 @@ impl Line {
     pub fn release(self) -> &'static str {
         match self {
             Line::V34 => "3.4.",
-            Line::V35 => "3.5.35",
-            Line::V36 => "3.6.16",
-            Line::V37 => "3.7.3",
+            Line::V35 => "3.5.37",
+            Line::V36 => "3.6.18",
+            Line::V37 => "3.7.5",
         }
     }
 
@@ -155,10 +155,18 @@ fn checked(line: Line, programs: Programs) -> Result<Programs, String> {
     ))
 }
 
-/// A program that is alone in its directory.
+/// The last release of 3.5 that skips the permission check after an alarm was raised.
+pub const ETCD_3_5_35: &str = "etcd-3.5.35/etcd";
+/// The last release of 3.7 that exits at the v2 requests of older servers.
+pub const ETCD_3_7_3: &str = "etcd-3.7.3/etcd";
+
+/// Finds a program by its path among the peers, or by its name if its directory has the same name.
 fn find_tool(name: &str) -> Result<PathBuf, String> {
-    let folder = if name == "kubeadm" { "kube-1.34/bin" } else { name };
-    let path = peers_dir().join(folder).join(name);
+    let path = match name {
+        "kubeadm" => peers_dir().join("kube-1.34/bin/kubeadm"),
+        _ if name.contains('/') => peers_dir().join(name),
+        _ => peers_dir().join(name).join(name),
+    };
     if path.is_file() {
         Ok(path)
     } else {

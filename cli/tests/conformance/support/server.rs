@@ -15,7 +15,7 @@ use tokio::net::TcpSocket;
 use crate::support::{
     gateway::{Gateway, Reply, int},
     load::ROOT_PASSWORD,
-    peers::{Line, programs},
+    peers::{Line, programs, tool},
 };
 
 /// Maximum time for a member to start or to become idle.
@@ -54,9 +54,12 @@ fn first_ephemeral_port() -> u16 {
     range.split_whitespace().next().and_then(|low| low.parse().ok()).unwrap_or(32_000)
 }
 
-/// Returns a command for etcd of `line`.
-fn program(line: Line) -> Result<Command> {
-    Ok(tied(&programs(line)?.etcd))
+/// Returns a command for the etcd of `spec`.
+fn program(spec: &Spec) -> Result<Command> {
+    Ok(match spec.older_release {
+        Some(name) => tied(&tool(name)?),
+        None => tied(&programs(spec.line)?.etcd),
+    })
 }
 
 /// Returns a command for `program`. The kernel kills the process if the test runner dies.
@@ -75,6 +78,8 @@ pub fn tied(program: &Path) -> Command {
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub line: Line,
+    /// The peer to run instead of the newest patch release of `line`.
+    pub older_release: Option<&'static str>,
     pub name: String,
     pub data_dir: PathBuf,
     pub wal_dir: Option<PathBuf>,
@@ -89,6 +94,7 @@ impl Spec {
     pub fn single(line: Line, data_dir: &Path, peer_url: &str) -> Self {
         Spec {
             line,
+            older_release: None,
             name: "m1".into(),
             data_dir: data_dir.into(),
             wal_dir: None,
@@ -133,7 +139,7 @@ impl Member {
 
     /// Like [`Member::spawn`], with a client URL that the caller chooses.
     pub fn spawn_at(spec: Spec, client_url: String) -> Result<Self> {
-        let mut command = program(spec.line)?;
+        let mut command = program(&spec)?;
         command
             .args(["--name", &spec.name, "--data-dir"])
             .arg(&spec.data_dir)
@@ -166,7 +172,7 @@ impl Member {
 
     /// Starts the process with exactly these arguments, which must contain `client_url`.
     pub fn spawn_exactly(spec: Spec, client_url: String, arguments: &[String]) -> Result<Self> {
-        let mut command = program(spec.line)?;
+        let mut command = program(&spec)?;
         command.args(arguments);
         Self::spawn_command(spec, client_url, command)
     }

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use libtest_mimic::{Completion, Failed, Trial};
 
-use crate::support::{declared::confined, machine::Ability, peers::Needs, sweep::TestLevel};
+use crate::support::{
+    declared::confined, levels, machine::Ability, peers::Needs, sweep::TestLevel,
+};
 
 /// Returns whether an environment variable is set to something other than `0`.
 pub fn flag(name: &str) -> bool {
@@ -25,28 +27,9 @@ pub fn is_long() -> bool {
 #[derive(Default)]
 pub struct Suite {
     trials: Vec<Trial>,
-    level_of_next_test: TestLevel,
 }
 
 impl Suite {
-    /// Marks the next test as too slow for the README's command.
-    pub fn for_gate(&mut self) -> &mut Self {
-        self.level_of_next_test = TestLevel::Gate;
-        self
-    }
-
-    /// Marks the next test as too slow for the gate. Unless it takes minutes in any form, the gate
-    /// needs a faster test of the same feature, for example with one release of etcd.
-    pub fn for_release(&mut self) -> &mut Self {
-        self.level_of_next_test = TestLevel::Release;
-        self
-    }
-
-    /// Like [`Suite::for_release`], for some variants of a test.
-    pub fn for_release_if(&mut self, condition: bool) -> &mut Self {
-        if condition { self.for_release() } else { self }
-    }
-
     /// Adds a test. `body` gets an empty directory, which is removed if the test succeeds.
     pub fn add(
         &mut self,
@@ -56,11 +39,12 @@ impl Suite {
     ) {
         let name = name.into();
         let title = name.clone();
-        let level = std::mem::take(&mut self.level_of_next_test);
+        let level = levels::level_of(&name);
         self.trials.push(Trial::ignorable_test(name, move || {
             if level > TestLevel::selected() {
                 return Ok(Completion::ignored_with(match level {
                     TestLevel::Gate => "slow: runs in the gate",
+                    TestLevel::Extended => "slow: runs in the extended checks",
                     _ => "slow: runs in the release checks",
                 }));
             }
@@ -105,7 +89,11 @@ impl Suite {
         });
     }
 
-    pub fn into_trials(self) -> Vec<Trial> {
+    pub fn into_trials(mut self) -> Vec<Trial> {
+        let names = Vec::from_iter(self.trials.iter().map(|trial| trial.name().to_owned()));
+        self.add("levels::every_pattern_selects_a_test", Needs::default(), move |_| {
+            levels::require_no_unused_pattern(&names)
+        });
         self.trials
     }
 }

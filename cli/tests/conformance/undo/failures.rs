@@ -39,11 +39,7 @@ pub fn trials(suite: &mut Suite) {
     let with = |tools| Needs { stores: true, ..needs() }.and_tools(tools);
     suite.add("undo::azure_has_one_writer", with(&["azurite", "curl", "openssl"]), azure);
     let needs = with(&["moto_server", "curl"]);
-    suite.for_release().add(
-        "undo::a_failing_store_loses_no_moment_and_has_one_writer",
-        needs,
-        store,
-    );
+    suite.add("undo::a_failing_store_loses_no_moment_and_has_one_writer", needs, store);
 }
 
 fn killed(dir: &Path) -> Result<()> {

@@ -20,7 +20,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["age-keygen"]);
-    suite.for_release().add("undo::a_pause_a_purge_and_a_restore_are_told_apart", needs(), breaks);
+    suite.add("undo::a_pause_a_purge_and_a_restore_are_told_apart", needs(), breaks);
     suite.add("undo::a_public_key_is_enough_to_merge_resume_and_expire", needs(), encrypted);
     suite.add("undo::a_corrupt_member_raises_an_alert", needs(), mismatch);
     suite.add("undo::the_lag_of_a_member_without_quorum_rises", needs(), cut_off);

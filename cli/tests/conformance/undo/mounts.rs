@@ -44,20 +44,14 @@ pub fn trials(suite: &mut Suite) {
         ),
     ] {
         let name = format!("undo::archivers_on_an_old_mount_exit::{name}");
-        suite.for_release_if(name.ends_with("a_removed_wal_dir")).add(
-            name,
-            needs(Line::V36),
-            move |dir| abandoned(dir, wal_dir, token, script, why),
-        );
+        suite.add(name, needs(Line::V36), move |dir| abandoned(dir, wal_dir, token, script, why));
     }
     for line in Line::swept(&[Line::V36]) {
         for (name, wal_dir) in [("member", false), ("wal_dir", true)] {
             let name =
                 format!("undo::an_exchange_inside_the_mount_is_followed::{name}::{}", line.tag());
             let needs = needs(line).and_tools(&["age-keygen"]);
-            suite
-                .for_release_if(wal_dir)
-                .add(name, needs, move |dir| exchanged(dir, line, wal_dir));
+            suite.add(name, needs, move |dir| exchanged(dir, line, wal_dir));
         }
     }
 }

@@ -37,7 +37,7 @@ const STATE: &str = "kubectl -n shop get deploy,sts,svc,secret,ledger,rolebindin
 
 pub fn trials(suite: &mut Suite) {
     let needs = Needs::lines(&[Line::V36]).and_tools(&["zstd", "helm"]).and_kube();
-    suite.for_release().add("undo::a_namespace_comes_back_as_the_chapter_says", needs, night);
+    suite.add("undo::a_namespace_comes_back_as_the_chapter_says", needs, night);
 }
 
 /// A shell in which kubectl and Helm use the test's cluster.

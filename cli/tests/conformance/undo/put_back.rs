@@ -32,16 +32,14 @@ pub fn trials(suite: &mut Suite) {
     }
     for line in Line::swept(&[Line::V34, Line::V37]) {
         let (needs, tag) = (|| Needs::lines(&[line]).and_tools(&["zstd"]), line.tag());
-        suite.for_release_if(line == Line::V37).add(
-            format!("undo::keys_stay_within_the_quota_of_{tag}"),
-            needs(),
-            move |dir| quota(line, dir),
-        );
+        suite.add(format!("undo::keys_stay_within_the_quota_of_{tag}"), needs(), move |dir| {
+            quota(line, dir)
+        });
         suite.add(format!("undo::a_learner_of_{tag}_is_passed_over"), needs(), move |dir| {
             learner(line, dir)
         });
     }
-    suite.for_release().add(
+    suite.add(
         "undo::the_estimate_for_the_quota_covers_what_a_db_grows",
         Needs::lines(&[Line::V37]),
         growth,

@@ -27,7 +27,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.for_release_if(line != Line::V37).add(
+        suite.add(
             format!("undo::moments_of_{}_survive_kills", line.tag()),
             Needs::lines(&[line]),
             move |dir| storm(line, dir),

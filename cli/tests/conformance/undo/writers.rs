@@ -31,14 +31,10 @@ const BUCKET: &str = "s3://bucket/a";
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["curl"]);
     let with_s3 = || Needs { stores: true, ..needs() }.and_tools(&["moto_server", "curl"]);
-    suite.for_release().add(
-        "undo::a_standby_has_every_write_after_a_member_is_killed",
-        with_s3(),
-        |dir| {
-            let (_store, desk) = Store::s3("moto_server", dir, false)?;
-            taken_over(&desk, BUCKET, Fleet::kill)
-        },
-    );
+    suite.add("undo::a_standby_has_every_write_after_a_member_is_killed", with_s3(), |dir| {
+        let (_store, desk) = Store::s3("moto_server", dir, false)?;
+        taken_over(&desk, BUCKET, Fleet::kill)
+    });
     suite.add("undo::a_standby_has_every_write_after_a_member_is_removed", needs(), |dir| {
         taken_over(&Desk::new(dir), "a", |fleet, member| {
             let status = fleet.gateway(member).call("maintenance/status", &json!({}))?;
@@ -46,7 +42,7 @@ pub fn trials(suite: &mut Suite) {
         })
     });
     suite.add("undo::a_writer_notices_another_lock_file_or_directory", needs(), replaced);
-    suite.for_release().add("undo::a_slow_store_gets_every_write", with_s3(), slow);
+    suite.add("undo::a_slow_store_gets_every_write", with_s3(), slow);
 }
 
 fn taken_over(desk: &Desk, dest: &str, lose: fn(&mut Fleet, usize) -> Result<()>) -> Result<()> {

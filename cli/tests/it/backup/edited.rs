@@ -81,6 +81,7 @@ pub fn encodings(text: &str) -> [(&'static str, Vec<u8>); 5] {
 
 /// Each command stops before it would connect, at an answer that shows that it has read its files.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_kind_of_file_gives_the_same_result_in_every_encoding() {
     /// The example in section 10.3 of RFC 8410.
     const KEY: &str = "-----BEGIN PRIVATE KEY-----

@@ -67,6 +67,7 @@ fn each_kind_of_output_has_the_digest_that_sha256sum_prints() {
 /// `true` stands in for a server that fails. The record of a failed test is evidence too.
 #[test]
 #[cfg(feature = "live")]
+#[ignore = "slow: runs in the gate"]
 fn a_test_restore_records_its_time_the_version_and_the_file() {
     use etcdsnap_engine::time::Time;
     let dir = two_clusters();
@@ -216,6 +217,7 @@ fn a_drop_soon_after_a_name_that_was_dated_later_is_reported() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn twenty_runs_in_one_second_each_get_a_name() {
     let dir = two_clusters();
     let dir = dir.path();
@@ -348,7 +350,7 @@ fn an_archive_is_as_old_as_its_newest_moment() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn eight_shards_verify_each_backup_of_a_thousand_clusters_once() {
     let dir = two_clusters();
     let dir = dir.path();

@@ -266,7 +266,7 @@ fn a_file_elsewhere_is_kept_but_written_only_on_request() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
     let site = Site::new();
     site.save("snapshot.db b.age", 0);
@@ -318,6 +318,7 @@ fn a_missing_or_cut_tar_is_an_error() {
 
 #[test]
 #[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
+#[ignore = "slow: runs in the gate"]
 fn a_copy_for_a_new_key_gets_the_bundle_for_that_key() {
     use age::secrecy::ExposeSecret as _;
     let (site, key) = (Site::new(), age::x25519::Identity::generate());

@@ -211,6 +211,7 @@ fn commands<'a>(path: &'a str, out: &'a str) -> Vec<Vec<&'a str>> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn only_pages_and_buckets_are_shown_for_other_programs_files() {
     let cases = [
         ("plain-bbolt", "raft.db", "it contains the buckets \"conf\", \"logs\""),
@@ -377,6 +378,7 @@ fn a_database_without_buckets_is_only_accepted_in_a_data_dir() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_digest_before_padding_is_found_by_all_commands() {
     let dir = case("padded-snapshot");
     let changed = dir.path().join("padded-changed.db");

@@ -193,6 +193,7 @@ fn a_log_with_descending_indexes_has_a_report() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn logs_with_hostile_indexes_have_a_report() {
     let dir = tempfile::tempdir().unwrap();
     let mut pages = 0;

@@ -44,6 +44,7 @@ fn verified(path: &Path) -> Value {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_output_for_a_damaged_file_is_reproducible() {
     let dir = case("fuzz-verify-order");
     let sound = unpack("clean-36");

@@ -124,6 +124,7 @@ fn a_block_of_a_continuous_archive_beyond_the_limit_is_not_damage() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_limit_makes_a_decompressor_find_damage() {
     let dir = case("short-of-memory");
     for (input, cause) in [("backup.db.bz2", "bzip2 cannot"), ("backup.db.xz", "out of memory")] {
@@ -143,6 +144,7 @@ fn a_failed_allocation_or_thread_ends_with_exit_code_2() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_member_that_cannot_be_mapped_is_not_judged() {
     let dir = case("quorum-committed-37");
     for line in ["verify n1", "doctor n1 n2 n3", "recover n1 n2 n3 --all-members out --dry-run"] {

@@ -106,7 +106,7 @@ fn no_device_is_ever_replaced() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn nothing_but_a_file_is_ever_replaced() {
     let dir = unpack("clean-36");
     let at = |name: &str| dir.path().join(name);
@@ -175,6 +175,7 @@ fn nothing_but_a_file_is_ever_replaced() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_link_is_followed_and_its_target_is_replaced() {
     let dir = unpack("clean-36");
     let at = |name: &str| dir.path().join(name);
@@ -358,6 +359,7 @@ fn the_reader_of_a_fifo_sees_its_end_even_if_the_input_is_damaged() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_dry_run_detects_unwritable_targets() {
     let dir = unpack("clean-36");
     let at = |name: &str| dir.path().join(name);
@@ -448,7 +450,7 @@ fn a_data_dir_is_created_at_the_target_of_a_link() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn save_takes_two_paths_and_prints_a_summary() {
     let dir = unpack("crashed-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("out.db"));

@@ -10,6 +10,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_entries_that_a_snapshot_has_replaced_are_named() {
     let dir = case("wal-gap-unreported");
     let dir = dir.path();

@@ -104,6 +104,7 @@ fn a_refusal_names_the_page_and_one_next_step() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_command_of_the_guide_answers_on_the_damaged_member() {
     let dir = member_of_the_guide();
     assert!(shown(dir.path(), "verify data", 1).contains("entries 293 to"));

@@ -209,6 +209,7 @@ fn changes_that_exclude_each_other_name_their_branch() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_past_of_a_secret_stays_hidden() {
     let dir = case("purged-incidents");
     // The beginning of every value, in clear and in base64.

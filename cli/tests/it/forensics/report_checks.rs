@@ -61,7 +61,7 @@ fn a_report_has_the_checks_of_verify_and_names_the_skipped_ones() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_damaged_wal_does_not_hide_an_edit_that_its_intact_part_shows() {
     let dir = unpack("kube-36");
     let dir = dir.path();

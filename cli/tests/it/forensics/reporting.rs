@@ -20,7 +20,7 @@ fn shorten_log(data: &Path) {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_report_of_a_sound_member_has_its_hashes() {
     let dir = unpack("crashed-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("report.html"));
@@ -54,7 +54,7 @@ fn the_report_of_a_sound_member_has_its_hashes() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn only_a_damaged_member_gets_steps_that_move_data() {
     let dir = unpack("clean-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("report.html"));
@@ -324,7 +324,7 @@ fn counts_match_the_lists() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_report_shows_all_members_even_if_one_is_unreadable() {
     let dir = unpack("cluster3-36");
     let (out, missing) = (dir.path().join("report.html"), dir.path().join("missing"));

@@ -18,6 +18,7 @@ fn salvage(path: &Path, output: &Path) -> (Option<i32>, Value) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_wal_is_applied_to_the_salvaged_db() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -32,6 +33,7 @@ fn the_wal_is_applied_to_the_salvaged_db() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_wal_replaces_a_lost_newer_meta_or_a_warning_appears() {
     let dir = unpack("crashed-35");
     let data = dir.path().join("data");
@@ -87,7 +89,7 @@ fn another_members_wal_does_not_replace_a_lost_meta() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_complete_wal_replaces_a_truncated_db_but_no_other_wal_does() {
     let (dir, other) = (unpack("crashed-36"), unpack("crashed-35"));
     let (data, saved) = (dir.path().join("data"), dir.path().join("saved.db"));
@@ -148,7 +150,7 @@ fn damage_wal(data: &Path) {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_wal_finds_its_position_by_the_records_if_both_metas_are_lost() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");

@@ -96,7 +96,7 @@ const QUESTIONS: [(&str, &str); 17] = [
 ];
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn each_refusal_prints_a_command_that_answers_and_changes_nothing() {
     let dir = old_member();
     let dir = dir.path();
@@ -117,7 +117,7 @@ fn each_refusal_prints_a_command_that_answers_and_changes_nothing() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_flag_changes_nothing_for_an_intact_input() {
     let dir = old_member();
     // The list of certificates has the current time.
@@ -166,7 +166,7 @@ fn a_db_alone_names_its_missing_revisions_and_keeps_the_earlier_ones() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_lost_branch_root_or_pair_of_meta_pages_costs_no_record() {
     for pages in [&[page::BRANCH][..], &[page::ROOT], &[0, 1]] {
         let dir = old_member();

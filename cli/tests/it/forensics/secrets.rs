@@ -38,6 +38,7 @@ fn puts(dir: &Path, words: &str) -> Vec<Put> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn json_marks_the_value_of_a_secret_as_omitted_unless_it_is_requested() {
     let dir = unpack("kube-36");
     let dir = dir.path();

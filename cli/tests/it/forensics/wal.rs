@@ -53,6 +53,7 @@ fn types(bytes: &[u8]) -> BTreeMap<&'static str, usize> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_record_is_listed_once_for_each_way_to_name_the_log() {
     for name in sampled(4, ["clean-34", "clean-35", "clean-36", "clean-37"]) {
         let dir = unpack(name);
@@ -72,7 +73,7 @@ fn every_record_is_listed_once_for_each_way_to_name_the_log() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn filters_select_the_same_lines_as_filtering_the_full_output() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");

@@ -107,7 +107,7 @@ fn a_purged_wal_gets_its_outcomes_from_the_db() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn deleted_objects_and_matches_are_found_without_a_usable_db() {
     for code in ["db-missing", "db-blank", "db-unreadable", "db-damaged"] {
         let dir = case("wrong-client-named");

@@ -31,6 +31,7 @@ fn pack(dir: &Path, line: &str) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_read_reports_a_wrong_checksum_unless_the_check_is_skipped() {
     let dir = with_changed_value();
     let dir = dir.path();

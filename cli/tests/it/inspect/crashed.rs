@@ -46,6 +46,7 @@ fn segment(data: &Path) -> (std::path::PathBuf, u64) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn keys_of_a_crashed_member_equal_those_of_its_restarted_server() {
     for name in sampled(4, CRASHED) {
         let dir = unpack(name);
@@ -76,7 +77,7 @@ fn keys_of_a_crashed_member_equal_those_of_its_restarted_server() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn output_does_not_depend_on_threads_or_mapping() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -95,7 +96,7 @@ fn output_does_not_depend_on_threads_or_mapping() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn doctor_calls_members_that_a_server_starts_on_healthy() {
     for name in CRASHED.iter().chain(&["clean-34", "clean-35", "clean-36", "clean-37", "kube-36"]) {
         let dir = unpack(name);
@@ -105,6 +106,7 @@ fn doctor_calls_members_that_a_server_starts_on_healthy() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn doctor_describes_damage_to_the_log() {
     /// The verdict, the code of the finding, a part of the next command, and the change to the data dir.
     type Case = (&'static str, &'static str, &'static str, fn(&Path));
@@ -259,7 +261,7 @@ fn doctor_chooses_the_most_up_to_date_member_and_recognises_removed_ones() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_truncated_record_is_torn_and_a_changed_one_is_damaged() {
     let dir = unpack("crashed-37");
     let data = dir.path().join("data");
@@ -280,7 +282,7 @@ fn a_truncated_record_is_torn_and_a_changed_one_is_damaged() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn records_are_selected_by_index_type_and_key_and_passwords_are_masked() {
     let dir = unpack("crashed-34");
     let data = dir.path().join("data");

@@ -27,6 +27,7 @@ fn printed<'t>(told: &'t str, label: &str) -> &'t str {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn reads_and_saves_apply_the_wal_beside_a_db() {
     let dir = unpack("crashed-36");
     let dir = dir.path();

@@ -132,6 +132,7 @@ fn status_and_hashkv_equal_those_of_the_real_tools() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_snapshot_of_a_killed_idle_member_equals_the_servers() {
     for (name, member) in [
         ("kube-36", "data"),

@@ -60,7 +60,7 @@ fn total(data: &Path) -> Value {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_record_that_cannot_be_decoded_is_read_from_the_log() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");

@@ -84,6 +84,7 @@ fn base64(key: &[u8]) -> Value {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn control_characters_in_keys_are_escaped_but_not_in_json() {
     let dir = tempfile::tempdir().unwrap();
     let db = nasty(dir.path());
@@ -156,6 +157,7 @@ fn control_characters_in_keys_are_escaped_but_not_in_json() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn answers_do_not_depend_on_threads_and_inputs_do_not_change() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -213,7 +215,7 @@ fn uncertain() -> tempfile::TempDir {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_end_of_the_applied_wal_can_be_chosen() {
     let dir = uncertain();
     let (data, known) = (dir.path().join("data"), dir.path().join("known.db"));
@@ -316,6 +318,7 @@ fn damage_below_a_running_server_is_first_a_reason_to_take_a_snapshot() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn errors_contain_the_file_and_the_next_command() {
     let dir = unpack("clean-36");
     let (sound, damaged) = (dir.path().join("snapshot.db"), dir.path().join("damaged.db"));
@@ -491,6 +494,7 @@ fn every_type_of_page_can_be_shown() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_readable_part_of_a_damaged_page_is_shown_with_the_damage() {
     let dir = unpack("clean-36");
     let snapshot = dir.path().join("snapshot.db");

@@ -92,7 +92,7 @@ fn records(segment: &[u8]) -> Vec<usize> {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_log_damaged_before_the_end_of_the_db_loses_nothing() {
     for name in ["clean-34", "clean-35", "clean-36", "clean-37"] {
         let dir = unpack(name);

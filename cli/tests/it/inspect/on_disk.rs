@@ -68,7 +68,7 @@ fn a_db_on_which_etcd_panics_is_not_said_to_start() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn every_command_says_once_what_it_rebuilt() {
     let dir = case("verify-blames-wal");
     for (line, code) in [
@@ -173,6 +173,7 @@ fn a_wal_that_was_cut_is_not_called_a_harmless_crash() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_flag_that_leaves_a_file_out_gives_no_promise_of_a_start() {
     let dir = demo_files();
     let dir = &dir.path().join("practice");

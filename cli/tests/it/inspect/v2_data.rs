@@ -54,11 +54,11 @@ fn keys_of_the_v2_api_are_reported_and_exported() {
     );
     let info = json(&["info", data, "-w", "json"]);
     assert_eq!(info["v2Keys"], 3);
-    let of_36 = info["servers"].as_array().unwrap().iter().find(|one| one["version"] == "3.6.16");
+    let of_36 = info["servers"].as_array().unwrap().iter().find(|one| one["version"] == "3.6.18");
     assert_eq!(of_36.unwrap()["starts"], false);
     let output = etcdsnap(&["info", data]);
     let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("etcd 3.6.16 will not start with this data dir"), "{said}");
+    assert!(said.contains("etcd 3.6 will not start with this data dir"), "{said}");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn only(dir: &Path, extension: &str) -> std::path::PathBuf {
 
 /// Without the db, the log and a snapfile still have all keys. A damaged log has those before the damage.
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn remaining_v2_keys_of_a_damaged_member_are_exported() {
     let dir = case("v2store-35");
     let member = dir.path().join("d/member");

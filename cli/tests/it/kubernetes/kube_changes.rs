@@ -84,7 +84,7 @@ fn of_compacted_versions_is_told_who_last_wrote_what() {
 
 /// The fixture's Secrets have passwords like `s3cr3t-shop-app0`, in base64 and in an annotation.
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn secrets_are_shown_only_on_request() {
     let dir = unpack("kube-36");
     let open = ["--encryption-config", "encryption.json"];

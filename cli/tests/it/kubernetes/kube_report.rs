@@ -58,6 +58,7 @@ fn counts_of_objects_deletions_and_certificates_are_those_of_the_lists() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_page_of_many_objects_with_hostile_names_stays_small() {
     let dir = tempfile::tempdir().unwrap();
     let (input, out) = (dir.path().join("many.db"), dir.path().join("report.html"));

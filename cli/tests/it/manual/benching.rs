@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn bench_measures_a_synthetic_file() {
     let dir = tempfile::tempdir().unwrap();
     let made = dir.path().join("made.db");

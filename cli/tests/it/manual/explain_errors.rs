@@ -86,7 +86,7 @@ fn symptoms_follow_their_cause() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn no_wording_is_hidden_by_an_earlier_message() {
     for one in json(&["explain", "--messages", "-w", "json"]).as_array().unwrap() {
         let all = one["variants"].as_array().unwrap().iter().chain([&one["text"]]);

@@ -79,7 +79,7 @@ fn the_help_of_restore_fits_240_lines() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_short_help_of_a_command_begins_with_examples_and_fits_40_lines() {
     for command in commands() {
         let (code, help, stderr) = run(&format!("{command} -h"), "80");
@@ -126,7 +126,7 @@ fn a_narrow_terminal_gets_the_whole_overview() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn own_flags_come_before_the_global_ones() {
     let global = [
         "--write-out",
@@ -153,7 +153,7 @@ fn own_flags_come_before_the_global_ones() {
 
 /// The man pages come from the definition of the parser, so they have every flag that is not hidden.
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn every_flag_of_a_man_page_is_described_in_the_help_or_in_a_topic() {
     let dir = tempfile::tempdir().unwrap();
     assert!(etcdsnap_command().arg("man").arg(dir.path()).output().unwrap().status.success());

@@ -184,6 +184,7 @@ fn each_kind_of_mistake_gets_its_tip_and_nothing_is_run() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_tip_leads_to_a_loss_of_data() {
     let dir = unpack("kube-36");
     let before = state(dir.path());
@@ -241,6 +242,9 @@ fn a_secret_that_could_be_a_path_is_refused() {
         ("save snapshot.db AGE-SECRET-KEY-1sesame00", "--identity"),
         ("restore snapshot.db --data-dir AGE-SECRET-KEY-1sesame00", "--identity"),
         ("salvage snapshot.db --output=AGE-SECRET-KEY-1sesame00", "--identity"),
+        ("verify snapshot.db AGE-SECRET-KEY-PQ-1sesame00", "--identity"),
+        ("convert snapshot.db AGE-SECRET-KEY-PQ-1sesame00", "--identity"),
+        ("convert snapshot.db AGE-PLUGIN-PQ-1sesame00", "--identity"),
         ("save snapshot.db --passphrase sesame", "takes no value"),
         ("convert --passphrase sesame out.age", "takes no value"),
     ] {

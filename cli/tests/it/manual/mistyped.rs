@@ -134,6 +134,7 @@ fn mistype(words: &mut Vec<String>, random: &mut Rng) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_suggestion_changes_no_file_that_the_intended_command_would_leave() {
     let dir = member_with_backups();
     let seed = amount(1, fastrand::u64(..));

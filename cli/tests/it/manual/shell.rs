@@ -19,7 +19,7 @@ fn run(args: &[&str]) -> (Option<i32>, String, String) {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
     let commands = [
         "",
@@ -114,7 +114,7 @@ fn the_version_is_on_stdout_with_code_0() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn usage_errors_are_on_stderr_with_code_2() {
     let cases: &[&[&str]] = &[
         &[],

@@ -132,7 +132,7 @@ fn anywhere(said: &str) -> String {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn only_commands_and_records_are_wider_than_the_terminal() {
     let dir = members();
     for columns in ["60", "80"] {
@@ -144,6 +144,7 @@ fn only_commands_and_records_are_wider_than_the_terminal() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_pipe_has_whole_lines_and_no_colours() {
     let dir = members();
     let text = all(|command| piped(dir.path(), command, &[], &[]));
@@ -163,6 +164,7 @@ fn quiet_only_keeps_important_messages_on_standard_error() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_terminal_has_colours_by_default() {
     let dir = members();
     let colours = all(|command| on_terminal(dir.path(), command, &[]));
@@ -179,6 +181,7 @@ fn a_terminal_has_colours_by_default() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_unoptimised_build_names_the_fast_one_for_a_large_input_on_a_terminal() {
     let dir = members();
     let dir = dir.path();

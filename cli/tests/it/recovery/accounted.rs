@@ -71,7 +71,7 @@ fn a_damaged_input_is_named_and_its_revisions_are_passed() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn two_histories_without_a_common_entry_are_refused_with_the_loss_of_each() {
     for (name, paths, keys) in [
         ("dir-from-before-restore-wins", "cp1 cp1.dead last.db", 126),
@@ -121,7 +121,7 @@ fn a_repeated_value_does_not_hide_a_restored_log() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn users_and_leases_are_writes() {
     let dir = case("newer-users-same-revision");
     for paths in ["cp3 arch", "mon.db tue.db", "cp3 tue.db", "mon.db arch cp3 tue.db"] {
@@ -182,7 +182,7 @@ fn an_earlier_history_of_an_archive_is_named_with_its_folder() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn nights_without_a_loss_raise_no_alarm() {
     for (name, paths) in [
         ("false-loss-newer-backup", "cp3 new.db"),
@@ -250,7 +250,7 @@ fn each_stray_file_has_a_line() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     let dir = case("quorum-committed-37");
     let dir = dir.path();

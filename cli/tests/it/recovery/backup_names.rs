@@ -39,6 +39,7 @@ fn exit_codes(dir: &Path, late: &str, commands: &[&str]) -> Vec<Vec<i32>> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_encrypted_or_ruined_backup_has_the_same_exit_codes_under_any_usual_name() {
     let dir = case("encrypted-backup-by-name");
     let dir = dir.path();

@@ -32,7 +32,7 @@ fn damaged(dir: &Path, offsets: impl IntoIterator<Item = usize>, check: impl Fn(
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_member_that_is_behind_is_never_chosen() {
     let dir = case("one-behind-35");
     let [newer, behind] = ["n1", "n3"].map(|name| dir.path().join(name));
@@ -52,7 +52,7 @@ fn a_member_that_is_behind_is_never_chosen() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn two_histories_are_found_behind_the_damage() {
     let dir = case("forced-and-restored-36");
     let dirs = ["n1", "n2"].map(|name| dir.path().join(name));

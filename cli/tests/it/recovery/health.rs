@@ -60,7 +60,8 @@ fn the_neighbouring_releases_that_refuse_a_dir_are_named() {
     let dir = case("refusing-release-unnamed");
     assert!(!shown(dir.path(), "doctor data", 0).contains("refused by"));
     let text = shown(dir.path(), "doctor data --verbose", 0);
-    for words in ["HEALTHY", "3.5 (the cluster version is 3.6.0)", "3.7 (WAL entry 3 ", "recover"] {
+    for words in ["HEALTHY", "3.5 (the cluster version is 3.6.0)", "3.7.3 (WAL entry 3 ", "recover"]
+    {
         assert!(text.contains(words), "{words}: {text}");
     }
     let found = said(dir.path(), "doctor data", 0);
@@ -75,9 +76,13 @@ fn the_release_comes_from_a_flag_or_from_the_image() {
         let pod = format!("kind: Pod\nspec:\n  containers:\n  - name: etcd\n    image: {image}\n");
         fs::write(dir.join("etcd.yaml"), pod).unwrap();
     };
-    for (tag, verdict) in
-        [("3.5.21-0", "recoverable"), ("v3.6.4-k3s1", "healthy"), ("3.7", "recoverable")]
-    {
+    for (tag, verdict) in [
+        ("3.5.21-0", "recoverable"),
+        ("v3.6.4-k3s1", "healthy"),
+        ("3.7", "recoverable"),
+        ("3.7.3-0", "recoverable"),
+        ("3.7.4-0", "healthy"),
+    ] {
         manifest(&format!("localhost:5000/etcd:{tag}@sha256:00"));
         let found = said(dir, "doctor data --manifest etcd.yaml", 0);
         let by_flag = said(dir, &format!("doctor data --for-etcd {tag}"), 0);

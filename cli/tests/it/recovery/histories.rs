@@ -170,7 +170,7 @@ fn keys_on_a_misplaced_page_are_doubtful() {
     assert!(doubtful.iter().any(|key| key["key"] == "/b/1"), "{report}");
 }
 
-/// Its log has v2 requests of 3.4 and 3.5, at which a 3.7 server stops.
+/// Its log has v2 requests of 3.4 and 3.5, at which etcd 3.7.3 stops.
 #[test]
 fn the_log_of_an_upgraded_member_replaces_its_db() {
     let dir = case("upgraded-to-37");

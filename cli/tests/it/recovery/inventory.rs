@@ -38,7 +38,7 @@ fn in_all_forms(dir: &Path, more: &str, code: i32) -> [Value; 3] {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
     for (name, more, revision) in
         [("member-set-aside", "backup.db", 1203), ("member-set-aside-no-backup", "", 61)]
@@ -64,6 +64,7 @@ fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_member_without_a_db_is_found_alike_in_a_directory_and_a_tar() {
     for member in ["data/member", "data/member.old", "data"] {
         let dir = case("member-set-aside-no-backup");
@@ -122,6 +123,7 @@ fn what_our_commands_set_aside_is_a_note() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn leaving_out_a_stray_file_keeps_the_old_dir_that_the_data_comes_from() {
     let layouts = [
         ("data/etcdsnap-old-20261229T050907Z", "data/db.copy"),
@@ -212,7 +214,7 @@ fn the_only_db_is_to_be_kept() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_segment_that_its_member_repaired_long_ago_is_no_alarm() {
     let dir = case("old-broken-segment");
     let dir = dir.path();

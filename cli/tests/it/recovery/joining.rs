@@ -56,7 +56,7 @@ fn common(dir: &Path) -> (String, String) {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn the_step_of_doctor_recovers_every_key_that_survives_somewhere() {
     for (name, paths, keys) in [
         ("damaged-members-not-joined", "cp1 cp2 cp3", 560),

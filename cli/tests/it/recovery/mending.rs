@@ -5,7 +5,7 @@ use std::fs;
 use crate::inspect::facts::{case, etcdsnap, json, state, text};
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn repair_only_changes_promoted_learners() {
     let dir = case("learner-promotion-3515");
     for name in ["n1", "n2", "n3"] {

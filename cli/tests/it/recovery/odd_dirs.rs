@@ -79,6 +79,7 @@ fn a_complete_log_replaces_a_missing_or_blank_db() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_damaged_db_is_rebuilt_from_a_complete_log() {
     for name in sampled(4, ["crashed-34", "crashed-35", "crashed-36", "crashed-37"]) {
         let dir = unpack(name);
@@ -235,6 +236,7 @@ pub fn change_values(data: &Path, spared: usize) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_list_of_keys_says_how_many_more_there_are() {
     let dir = case("db-gone");
     let data = data_dir(dir.path());

@@ -155,7 +155,7 @@ fn screens_of_case(name: &str, seed: u64) -> Vec<Screen> {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn nine_of_ten_answers_fit_one_screen_and_none_hides_a_loss() {
     let mut rng = fastrand::Rng::with_seed(119);
     let mut names = inputs(&testdata().join("cases"));

@@ -108,6 +108,7 @@ fn describe_refusal(errors: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_answers_on_the_stored_cases_stay_as_they_are() {
     let names = Vec::from_iter(sampled(12, inputs(&testdata().join("cases"))));
 

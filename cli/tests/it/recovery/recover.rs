@@ -132,7 +132,7 @@ fn a_backup_of_the_v2_api_is_not_taken_for_the_store() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_disk_that_filled_at_a_new_segment_has_lost_nothing() {
     let dir = case("disk-full-at-wal-cut");
     let found = said(dir.path(), "doctor cp1 cp2 cp3", 0);
@@ -232,7 +232,7 @@ fn the_printed_command_has_the_key_of_an_encrypted_backup() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn equal_states_form_one_cluster_and_different_ones_do_not() {
     let dir = case("quorum-committed-37");
     let dir = dir.path();

@@ -81,7 +81,7 @@ fn a_damaged_voter_of_three_fits_one_screen_and_no_command_guesses_its_etcd() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn each_damaged_member_of_a_cluster_with_a_learner_fits_one_screen() {
     for name in ["cluster3-35", "cluster3-36"] {
         let dir = unpack(name);
@@ -100,6 +100,7 @@ fn each_damaged_member_of_a_cluster_with_a_learner_fits_one_screen() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_step_for_the_stored_cases_starts_with_a_verb_and_has_one_action() {
     let names = |dir: &Path| {
         Vec::from_iter(

@@ -22,7 +22,7 @@ fn recovery(dir: &Path, paths: &str, code: i32) -> Value {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn a_db_that_lost_a_page_gives_the_same_state_as_no_db() {
     for (name, cause) in [(STALE, "/registry/pods/p073"), (EMPTIED, "is an emptied leaf")] {
         let (dir, without) = (case(name), case(name));

@@ -44,6 +44,7 @@ fn a_salvaged_file_among_the_backups_does_not_hide_their_keys() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_form_of_salvaged_data_keeps_its_gaps() {
     let dir = damaged_db_with_backup();
     let dir = dir.path();
@@ -65,6 +66,7 @@ fn every_form_of_salvaged_data_keeps_its_gaps() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_redacted_copy_can_be_read_but_is_no_backup() {
     let dir = unpack("clean-36");
     let dir = dir.path();

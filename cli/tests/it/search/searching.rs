@@ -136,6 +136,7 @@ fn each_line_is_a_pattern() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_line_that_kubectl_prints_finds_its_field() {
     let dir = case("find-pasted-line");
     let fields =
@@ -180,6 +181,7 @@ fn every_backup_in_a_folder_is_searched_or_named() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn data_beside_a_member_is_searched_or_named() {
     for (change, name, now, past) in sampled(
         3,

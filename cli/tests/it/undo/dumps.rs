@@ -88,6 +88,7 @@ fn a_bare_list_and_json_lines_are_named() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_dump_beyond_the_limit_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = dump() + &" ".repeat(100_000);

@@ -27,6 +27,7 @@ fn kinds() -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_command_reads_the_same_state_for_each_kind_and_moment() {
     const REFUSED: u64 = 0;
     let dir = kinds();
@@ -158,6 +159,7 @@ fn a_saved_moment_is_a_sound_snapshot_and_hides_no_damage() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn what_has_no_revisions_needs_a_log_to_go_back() {
     let dir = kinds();
     let dir = dir.path();

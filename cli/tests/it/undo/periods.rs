@@ -21,6 +21,7 @@ fn numbers(list: &Value, name: &str) -> Vec<i64> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_list_of_changes_keeps_to_its_period() {
     let dir = case("namespace-older-deletions");
     let (dir, keys) = (dir.path(), "--encryption-config enc.json");

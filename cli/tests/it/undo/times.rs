@@ -85,7 +85,7 @@ fn a_time_ago_counts_from_now() {
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
+#[ignore = "slow: runs in the extended checks"]
 fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
     for (zone, time, reason) in [
         (

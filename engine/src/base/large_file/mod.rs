@@ -343,6 +343,7 @@ mod tests {
     use crate::base::source::{self, FaultGuard, Source};
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn what_is_written_is_what_was_given_at_any_size_and_offset() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
@@ -441,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "slow: runs in the gate"]
+    #[ignore = "slow: runs in the extended checks"]
     fn what_is_read_back_is_what_was_written_and_the_rest_comes_from_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         for all in [ReadBack::Ends, ReadBack::All] {

@@ -23,6 +23,7 @@ fn hashed(bytes: &[u8], hints: &Sha256IntermediateStates) -> Sha256Hasher {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_kernel_continues_any_state_as_sha2_does() {
     let mut rng = Rng::with_seed(1);
     let bytes = noise(&mut rng, 34 * SPAN_BYTES);

@@ -613,6 +613,7 @@ mod tests {
 
     /// Compares the verification through a file with the one that keeps the index in memory.
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn a_scratch_file_changes_nothing_that_is_found() {
         let leases: HashSet<i64> = (1..20).collect();
         for seed in 1..4 {

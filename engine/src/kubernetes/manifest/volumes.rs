@@ -162,6 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn the_innermost_mount_wins_even_among_very_many() {
         let mount = |at: String| json!({ "name": "other", "mountPath": at });
         let mut mounts: Vec<Value> = (0..30_000).map(|n| mount(format!("/var/{n}"))).collect();

@@ -26,6 +26,7 @@ const MISSED: &str = "all survives, but the state differs";
 const WRONG: &str = "wrong with exit 0";
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn damaged_copies_give_what_survives_and_exit_with_0_only_if_that_is_right() {
     let mut options = Options::default();
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);

@@ -137,6 +137,7 @@ fn nothing_stands_behind_an_intact_log() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_flipped_bit_of_any_length_word_or_front_loses_nothing() {
     let sample = sample();
     let whole = whole(&sample);
@@ -387,6 +388,7 @@ fn another_members_records_are_not_behind() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn bytes_that_look_like_records_everywhere_cost_no_more_than_others() {
     // Every 16 bytes look like a record of 16 KB with a wrong checksum.
     let mut bytes = Encoder::new(0).finish().0;
@@ -419,6 +421,7 @@ fn held_to_what_was_written(log: &Log<'_>, sample: &Sample, what: &str) -> usize
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn what_is_found_among_many_damages_is_what_was_written() {
     let sample = sample();
     let whole = whole(&sample);

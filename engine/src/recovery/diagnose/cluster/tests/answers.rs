@@ -248,6 +248,7 @@ fn etcdctl_gets_a_user_if_authentication_is_on() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_cluster_without_space_is_made_writable() {
     const START: &str = "systemctl start";
     const COMPACT: &str = " compact ";
@@ -407,6 +408,7 @@ fn dbs_without_a_log_are_not_compared_across_clusters() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn what_the_db_of_one_member_contains_is_under_every_choice() {
     // n1 lost the end of its log, but its db contains these entries. n2 has a later term but lacks
     // the committed entries.

@@ -6,6 +6,7 @@ use crate::recovery::diagnose::cluster::choice::rules::sabotage;
 mod harness;
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_ledger_alone_prevents_a_wrong_exit_0_in_draws_that_take_the_oldest_input() {
     use etcdsnap_engine::{
         jobs::{PlainWords, recover},

@@ -120,6 +120,7 @@ fn the_choice_holds_what_clients_were_told_whoever_is_missing() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn with_changes_of_membership_a_majority_of_the_newest_holds_everything() {
     let mut checked_cases = 0;
     let mut cases_with_changes = 0;
@@ -362,6 +363,7 @@ fn after_power_cut(
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_db_that_is_ahead_of_its_log_proves_what_was_committed() {
     let mut cases_with_db_ahead = 0;
     let mut cases_decided_by_db = 0;
