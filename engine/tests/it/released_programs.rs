@@ -5,10 +5,10 @@ use std::{fs, path::Path};
 
 use sha2::{Digest as _, Sha256};
 
-const PROGRAMS: &str = "released/8bd0ec4/programs";
+const PROGRAMS: &str = "released/5d2552d/programs";
 
 // The path is relative to the directory of this file.
-#[path = "../../../testdata/released/8bd0ec4/programs"]
+#[path = "../../../testdata/released/5d2552d/programs"]
 #[rustfmt::skip]
 #[expect(dead_code, reason = "the programs are only compiled")]
 mod programs {

@@ -6,12 +6,13 @@ use std::fs;
 use super::record::{LAST, testdata};
 
 /// The records that a break may change. Stored files and tokens are not among them.
-const INTERFACES: [&str; 8] = [
+const INTERFACES: [&str; 9] = [
     "commands.txt",
     "fields.txt",
     "grpc.txt",
     "metrics.txt",
     "node-fields.txt",
+    "playbook-variables.txt",
     "runs.txt",
     "served-fields.txt",
     "variables.txt",

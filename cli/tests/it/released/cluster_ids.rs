@@ -4,14 +4,16 @@ use etcdsnap_engine::{ids::ClusterId, internal::node::Mark, time::Time};
 use serde_json::Value;
 
 use super::{
-    desk::Desk,
-    record::{Program, with_marks},
+    desk::{Desk, untar},
+    files::{Stored, assert_holds},
+    record::{Program, sample, with_marked_backups, with_marks},
 };
+use crate::support::sweep::sampled;
 
 #[test]
 fn recover_derives_the_tokens_of_each_release() {
     let desk = Desk::new();
-    for release in with_marks() {
+    for release in sample(with_marks()) {
         for line in release.lines("tokens.txt") {
             let (token, words) = line.split_once(": ").unwrap();
             words.split(' ').for_each(|word| desk.provide(word));
@@ -21,6 +23,32 @@ fn recover_derives_the_tokens_of_each_release() {
             let flag = format!(r#""--initial-cluster-token","{token}""#);
             assert!(printed.contains(&flag), "{}: {line}: {printed}", release.0);
         }
+    }
+}
+
+#[test]
+fn restore_and_salvage_derive_the_ids_of_each_release() {
+    for release in sample(with_marked_backups()) {
+        let stored = Stored::of(release);
+        for line in sampled(2, release.lines("cluster-ids.txt")) {
+            let (recorded, words) = line.split_once(": ").unwrap();
+            words.split(' ').for_each(|word| stored.0.provide(word));
+            let planned = stored.run(0, &format!("{words} --dry-run"));
+            let ids = [&planned["clusterId"], &planned["restored"][0]["memberId"]];
+            assert_eq!(ids.map(|id| id.as_str().unwrap()).join(" "), recorded, "{words}");
+        }
+    }
+}
+
+#[test]
+fn recover_reads_the_revision_bump_from_a_derived_cluster_id() {
+    for release in sample(with_marked_backups()) {
+        let stored = Stored::of(release);
+        untar(&release.path("marked.tar.zst"), "", stored.0.path());
+        // The member has lost its db, and no request in its WAL names a revision.
+        let recovered = stored.run(0, "recover restored early.db --output recovered.db");
+        assert_eq!(recovered["recovery"]["restoredWithBump"], 4321);
+        assert_holds(&stored.run(0, "keys recovered.db"), &stored.read_json("restored.json"));
     }
 }
 

@@ -34,26 +34,27 @@ impl Desk {
 
     /// Provides the input that `word` names, if it names one.
     ///
-    /// `zeroed/OFFSET+LENGTH/FILE` is a copy of the input FILE with these bytes set to zero. `shelf/COMMIT` is a
-    /// directory with the backups that this release wrote, and `archives/COMMIT/NAME` one of its continuous archives.
+    /// `zeroed/OFFSET+LENGTH/FILE` is a copy of the input FILE with these bytes set to zero, in its db if it is a data dir.
+    /// `shelf/COMMIT` is a directory with the backups that this release wrote, `archives/COMMIT/NAME` is one of its continuous
+    /// archives, and `marked/COMMIT/PATH` is a part of its `marked.tar.zst`.
     pub fn provide(&self, word: &str) {
         match word.splitn(3, '/').collect::<Vec<_>>()[..] {
             ["zeroed", range, file] => {
                 self.provide(file);
                 let (offset, length) = range.split_once('+').unwrap();
-                copy(&self.path().join(file), &self.path().join(word));
-                let copy = File::options().write(true).open(self.path().join(word)).unwrap();
+                let mut path = self.path().join(word);
+                copy(&self.path().join(file), &path);
+                if path.is_dir() {
+                    path.push("member/snap/db");
+                }
+                let copy = File::options().write(true).open(path).unwrap();
                 let zeros = vec![0; length.parse().unwrap()];
                 copy.write_all_at(&zeros, offset.parse().unwrap()).unwrap();
             }
-            ["archives", release, name] if !self.path().join(word).exists() => {
-                let dir = self.path().join("archives").join(release);
+            [kind @ ("archives" | "marked"), release, name] if !self.path().join(word).exists() => {
+                let dir = self.path().join(kind).join(release);
                 fs::create_dir_all(&dir).unwrap();
-                untar(
-                    &testdata().join("released").join(release).join("archives.tar.zst"),
-                    name,
-                    &dir,
-                );
+                untar(&testdata().join(format!("released/{release}/{kind}.tar.zst")), name, &dir);
             }
             ["shelf", release] => {
                 copy(

@@ -12,7 +12,8 @@ use sha2::{Digest as _, Sha256};
 use super::{
     desk::{Desk, untar},
     record::{
-        Program, RELEASES, Release, with_archives, with_kept_backups, with_marks, with_nightly_jobs,
+        Program, RELEASES, Release, sample, with_archives, with_kept_backups, with_marks,
+        with_nightly_jobs,
     },
 };
 use crate::support::sweep::sampled;
@@ -21,14 +22,14 @@ use crate::support::sweep::sampled;
 const SHELF: (&str, Duration) = ("/tmp/backups", Duration::from_secs(1_700_000_000));
 
 /// Copies of the files of one release.
-struct Stored(Desk);
+pub struct Stored(pub Desk);
 
 fn each_release(test: impl Fn(&Stored)) {
-    RELEASES.iter().for_each(|release| test(&Stored::of(release)));
+    sample(&RELEASES).for_each(|release| test(&Stored::of(release)));
 }
 
 impl Stored {
-    fn of(release: &Release) -> Self {
+    pub fn of(release: &Release) -> Self {
         let desk = Desk::new();
         for entry in fs::read_dir(release.path("files")).unwrap().map(Result::unwrap) {
             fs::copy(entry.path(), desk.path().join(entry.file_name())).unwrap();
@@ -36,16 +37,16 @@ impl Stored {
         Self(desk)
     }
 
-    fn read(&self, name: &str) -> Vec<u8> {
+    pub fn read(&self, name: &str) -> Vec<u8> {
         fs::read(self.0.path().join(name)).unwrap()
     }
 
-    fn read_json(&self, name: &str) -> Value {
+    pub fn read_json(&self, name: &str) -> Value {
         serde_json::from_slice(&self.read(name)).unwrap()
     }
 
     /// Runs a command that must end with `code`, and returns its JSON.
-    fn run(&self, code: i32, words: &str) -> Value {
+    pub fn run(&self, code: i32, words: &str) -> Value {
         let mut command = Program::today().command(self.0.path());
         let ran = command.args(words.split(' ')).args(["-w", "json"]).output().unwrap();
         assert_eq!(ran.status.code(), Some(code), "{words}: {ran:?}");
@@ -87,7 +88,7 @@ impl Stored {
 }
 
 /// Checks that `found` equals `recorded`, except that its objects may have more fields.
-fn assert_holds(found: &Value, recorded: &Value) {
+pub fn assert_holds(found: &Value, recorded: &Value) {
     match (found, recorded) {
         (Value::Array(found), Value::Array(recorded)) if found.len() == recorded.len() => {
             found.iter().zip(recorded).for_each(|(found, recorded)| assert_holds(found, recorded));
@@ -152,7 +153,7 @@ fn a_compressed_snapshot_opens_whole_and_restores() {
 
 #[test]
 fn the_stored_states_of_sha256_are_those_that_verify_computes() {
-    for release in with_marks() {
+    for release in sample(with_marks()) {
         let stored = Stored::of(release);
         let file = String::from_utf8_lossy(&stored.read("chunks.db.zst")).into_owned();
         assert!(file.contains(r#","headCrc32":"#) && file.contains(r#","sha256States":""#));
@@ -241,7 +242,7 @@ fn a_continuous_archive_restores_its_last_moment() {
 
 #[test]
 fn the_notes_of_an_archive_correct_a_clock_that_was_ahead() {
-    for release in with_nightly_jobs() {
+    for release in sample(with_nightly_jobs()) {
         let stored = Stored::of(release);
         untar(&release.path("archives.tar.zst"), "", stored.0.path());
         let verified = stored.run(0, "verify stepped");
@@ -314,7 +315,7 @@ fn a_nightly_job_opens_and_prunes_the_backups_that_a_release_named() {
 
 #[test]
 fn a_kept_backup_opens_whole_and_is_neither_pruned_nor_replaced() {
-    for release in with_kept_backups() {
+    for release in sample(with_kept_backups()) {
         let stored = Stored::of(release);
         untar(&release.path("kept.tar.zst"), "", stored.0.path());
         let kept_files = || {

@@ -8,6 +8,7 @@ mod desk;
 mod fields;
 mod files;
 mod listing;
+mod marks;
 #[cfg(all(feature = "live", feature = "serve"))]
 mod metrics;
 mod node_files;

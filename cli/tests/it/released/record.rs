@@ -13,6 +13,7 @@ use std::{
 use crate::{
     support::host_guard::guard_host,
     support::program::{ETCDSNAP, guarded_command},
+    support::sweep::sampled,
 };
 
 /// The passphrase of the stored files.
@@ -26,16 +27,17 @@ pub fn testdata() -> PathBuf {
 pub struct Release(pub &'static str);
 
 /// The release whose interfaces are recorded.
-pub const LAST: Release = Release("8bd0ec4");
+pub const LAST: Release = Release("5d2552d");
 
 /// The releases whose stored files are recorded, the oldest first. Release 0.1.0 wrote only the formats of etcd.
-pub const RELEASES: [Release; 7] = [
+pub const RELEASES: [Release; 8] = [
     Release("7475492"),
     Release("68d30ab"),
     Release("35720b8"),
     Release("207240a"),
     Release("42d8be2"),
     Release("57ba02f"),
+    Release("8bd0ec4"),
     LAST,
 ];
 
@@ -62,6 +64,16 @@ pub fn with_marks() -> &'static [Release] {
 /// The releases that keep a backup under another name when a lower revision replaces it.
 pub fn with_kept_backups() -> &'static [Release] {
     &RELEASES[6..]
+}
+
+/// The releases that derive the IDs of a restored cluster from its data, and mark salvaged, redacted and suspect backups.
+pub fn with_marked_backups() -> &'static [Release] {
+    &RELEASES[7..]
+}
+
+/// Returns the oldest and the newest of the `releases` in the default tests, and all of them in the gate.
+pub fn sample(releases: &[Release]) -> impl Iterator<Item = &Release> {
+    sampled(releases.len().max(2) - 1, releases)
 }
 
 impl Release {

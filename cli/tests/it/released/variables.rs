@@ -1,4 +1,5 @@
-//! The released environment variables that the program reads without clap. `commands.txt` has the others.
+//! The released variables of the playbook, and the environment variables that the program reads without clap. `commands.txt` has
+//! the other environment variables.
 
 use std::{fs, net::TcpListener, path::Path, process::Output};
 
@@ -51,4 +52,12 @@ fn every_released_variable_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let gone = promised("variables.txt").into_iter().filter(|name| !is_read(name, dir.path()));
     LAST.assert_kept(&Vec::from_iter(gone.map(|name| format!("not read: {name}"))));
+}
+
+#[test]
+fn every_released_variable_of_the_playbook_is_still_documented() {
+    let guide = include_str!("../../../dist/deploy/README.md");
+    let names = promised("playbook-variables.txt").into_iter();
+    let gone = names.filter(|name| !guide.contains(&format!("`{name}`")));
+    LAST.assert_kept(&Vec::from_iter(gone.map(|name| format!("not documented: {name}"))));
 }

@@ -36,7 +36,8 @@
           ln -s {{ path | quote }} "$member/{{ name }}"
           {% endfor %}
           mkdir "$outbox"
-          tar --create --sparse --dereference --mode=go= --exclude=lost+found --file="$outbox/data.tar" --directory=links .
+          tar --create --sparse --dereference --mode=go= --exclude=lost+found --file="$outbox/data.tar" --directory=links . \
+            {{ '|| [ $? = 1 ] # A running etcd changes its files.' if is_preview | default(false) else '|| exit' }}
           chown {{ login.stdout | int }} "$outbox/data.tar" "$outbox"
           {% endif %}
       register: packed

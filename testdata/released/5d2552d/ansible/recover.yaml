@@ -119,7 +119,7 @@
           {{ member.url }} is running, but could not be queried: {{ member.why }}. Pass credentials in etcd_node_flags or etcd_environment.
           {% endfor -%}
           {% if etcd_restore is not defined and (running | map(attribute='clusterId') | unique | length > 1
-          or (node.state == 'two-clusters' and not loss_flags)) -%}
+          or (running and node.state == 'two-clusters' and not loss_flags)) -%}
           There are two clusters: run `etcdsnap node stop` on the nodes of the wrong one. After that, etcd_accept_loss=true gives up its writes.
           {% endif -%}
           {% if node.state in ['busy', 'not-mounted', 'disk-full', 'runtime', 'certificate', 'unknown'] %}This node needs attention first.{% endif %}
@@ -172,7 +172,11 @@
 
     - name: Require a leader
       ansible.builtin.fail:
-        msg: The members that were started have no leader. Check the network between their peer ports, and repeat the run.
+        msg: >-
+          The members that were started have no leader.
+          {{ 'Check the network between their peer ports' if states | selectattr('listedAddress', '==', 'current') | list
+          else "No node has the address under which the cluster lists it. Put the new addresses into etcd's settings and certificates" }},
+          and repeat the run.
       when: not running
       run_once: true
 

@@ -15,11 +15,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let mut options = Options::default();
     options.plan = plan::Options::one_member("m1", "http://localhost:2380", data_dir);
-    // With a new token, members of the old cluster cannot join the new one.
-    options.plan.initial_cluster_token = "restored-1".to_owned();
-    // Kubernetes drops its caches only if the revision is higher than any that it has seen.
-    options.plan.bump_revision = 1_000_000_000;
-    options.plan.mark_compacted = true;
     let restored = Reader::open_mapped(snapshot)?.restore(&options)?;
     for finding in &restored.findings {
         eprintln!("{}: {}", finding.severity, finding.message);
