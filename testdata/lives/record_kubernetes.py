@@ -22,7 +22,7 @@ from typing import Any
 
 from harness.bbolt import DB, Db
 from harness.campaign import absolute
-from harness.client import FAILURES, wait_for
+from harness.client import FAILURES, Client, wait_for
 from harness.cluster import Cluster, Member
 from harness.compressed import decompress
 from harness.files import SECTOR
@@ -116,7 +116,7 @@ class Observer:
     def __init__(self, members: list[Member], recording: Recording) -> None:
         self.members, self.recording, self.index = members, recording, 0
         revision, keys = members[0].client.keys()
-        self.watch = Watch(revision, timeout=3)
+        self.watch = Watch(revision, timeout=2)
         leases = recording.history.now.leases
         self.outcomes = Outcomes(self.watch.changes, revision, keys, leases)
         self.has_ended = threading.Event()
@@ -126,8 +126,9 @@ class Observer:
         for member in itertools.cycle(self.members):
             if self.has_ended.wait(0.2):
                 return
-            with suppress(*FAILURES):  # If the member is down, the next one takes over.
-                self.watch.catch_up(member.client)
+            # If the member is down or starting, the next one must take over in time.
+            with suppress(*FAILURES):
+                self.watch.catch_up(Client(member.client.address, timeout=1))
 
     def catch_up(self, index: int) -> None:
         """Adds the moments up to this committed entry. The WALs must be at rest."""

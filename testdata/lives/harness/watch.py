@@ -27,9 +27,10 @@ class Watch:
                 response = connection.getresponse()
                 while self.revision < newest:
                     line = response.readline()
-                    if "result" not in (message := json.loads(line)):
+                    result = json.loads(line).get("result")
+                    if not result or result.get("canceled"):
                         raise Refused("/v3/watch", response.status, line)
-                    for event in message["result"].get("events", []):
+                    for event in result.get("events", []):
                         self.add(Change.of(event["kv"]), event.get("type") == "DELETE")
             return self.revision
 
