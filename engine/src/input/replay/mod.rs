@@ -34,6 +34,7 @@ mod servers;
 mod state;
 pub mod txn;
 
+pub(crate) use alarm::unknown_outcome_finding;
 pub use base::empty_db;
 pub(crate) use boot::v2_start;
 pub use boot::{Base, Boot, BootError, Commit, ReadSnapfile, Target, Until};

@@ -170,7 +170,7 @@ impl<'a> State<'a> {
 
     /// The first entry that was refused here, but that etcd applies up to 3.5.35. See
     /// [`Permissions`].
-    pub(super) fn first_denied_since_3_5_36(&self) -> Option<u64> {
+    pub(crate) fn first_denied_since_3_5_36(&self) -> Option<u64> {
         self.first_denied_since_3_5_36
     }
 

@@ -184,6 +184,7 @@ pub(super) struct ReplayResult {
     /// Whether a revocation deleted keys, although the bucket `key` should already reflect it.
     pub did_keys_outlive_their_lease: bool,
     pub committed_revision: i64,
+    pub first_denied_since_3_5_36: Option<u64>,
 }
 
 /// Brings each bucket of `start_db` to the end of `plan`. The groups of buckets can be at different
@@ -233,8 +234,14 @@ pub(super) fn replay_joined_wal(
     // An empty entry only advances the consistent index.
     state.apply(plan.last_index, last_term, &Decoded::Empty)?;
 
+    let first_denied_since_3_5_36 = state.first_denied_since_3_5_36();
     let patch = replay::patch(&db, state)?;
-    Ok(ReplayResult { patch, did_keys_outlive_their_lease, committed_revision })
+    Ok(ReplayResult {
+        patch,
+        did_keys_outlive_their_lease,
+        committed_revision,
+        first_denied_since_3_5_36,
+    })
 }
 
 fn release_of_newest_copy(merged: &MergedDbsAndWals<'_, '_>) -> Line {

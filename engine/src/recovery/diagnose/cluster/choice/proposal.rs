@@ -2,9 +2,9 @@
 
 use super::candidate::RecoveryCandidate;
 use crate::{
-    base::finding::{Code, Finding, Place},
     formats::pb::wire::EntryRef,
     input::member::Opened,
+    input::replay::unknown_outcome_finding,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::inputs::RecoveryInputs,
     recovery::input_index::InputIndex,
@@ -62,7 +62,7 @@ impl RecoveryProposal {
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
         let has_db_wal_conflict = facts.has_db_wal_conflict();
 
-        let unknown_outcome = unknown_outcome_finding(opened);
+        let denied_entry = opened.wal_replay().and_then(|replay| replay.first_denied_since_3_5_36);
 
         let ledger = build_ledger(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
@@ -83,7 +83,7 @@ impl RecoveryProposal {
             }
         }
 
-        if let Some(finding) = unknown_outcome
+        if let Some(finding) = denied_entry.map(unknown_outcome_finding)
             && !candidate.remaining_damage.contains(&finding)
         {
             candidate.remaining_damage.push(finding);
@@ -243,14 +243,4 @@ pub(super) fn is_about_main_db(loss_check: &LedgerLine) -> bool {
 
 pub(super) fn reports_loss_or_damage(loss_check: &LedgerLine) -> bool {
     loss_check.is_possible_loss() || loss_check.cause == LossCheckOutcome::DiffersOnlyByDamage
-}
-
-/// Reports the first replayed entry of `opened` whose outcome depends on the patch release of etcd.
-fn unknown_outcome_finding(opened: &Opened) -> Option<Finding> {
-    let index = opened.wal_replay()?.first_denied_since_3_5_36?;
-    let message = format!(
-        "WAL entry {index} was not applied, because its user lacks the permission. An alarm was \
-         active, so etcd 3.5.35 and earlier would have applied it. No file shows the patch release"
-    );
-    Some(Finding::damage(Code::NotSettled, Place::File, message))
 }
