@@ -153,7 +153,8 @@ fn child(told: &str) {
 /// Runs the child up to the step `before`. Returns whether it finished.
 fn run(scene: &str, before: usize, dir: &Path) -> bool {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "stepwise::a_kill_before_any_step_leaves_no_output_or_a_complete_one"])
+        .args(["--include-ignored", "--exact"])
+        .arg("stepwise::a_kill_before_any_step_leaves_no_output_or_a_complete_one")
         .env(SCENE, format!("{scene} {before} {}", dir.display()))
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -115,7 +115,8 @@ fn post_quantum_keys(dir: &Path) -> Result<()> {
     let secret = desk.ok("grep ^AGE-SECRET-KEY-PQ-1 new")?;
     for command in ["verify", "status", "convert"] {
         let ran = desk.run(&format!("etcdsnap {command} s.db {secret}"))?;
-        ensure!(ran.code == Some(2) && !ran.to_string().contains(secret.trim()), "{command}");
+        let said = ran.stdout_text() + &ran.stderr_text();
+        ensure!(ran.code == Some(2) && !said.contains(secret.trim()), "{ran}");
     }
     ensure!(!dir.join(secret.trim()).exists(), "a file is named after the key");
     Ok(())

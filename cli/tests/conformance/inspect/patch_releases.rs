@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::{
     recovery::ward::Ward,
     support::{
-        gateway::{key, list},
+        gateway::key,
         peers::{ETCD_3_5_35, Line, Needs},
         server::{Member, Spec, free_url},
         suite::Suite,
@@ -70,9 +70,9 @@ fn deletion_during_alarm(older_release: Option<&'static str>, dir: &Path) -> Res
 
 /// Returns what `wal` says about the deletion.
 fn logged_deletion(desk: &Desk) -> Result<Value> {
-    let listed: Value = serde_json::from_slice(&desk.run("etcdsnap wal data -w json")?.stdout)?;
-    let deletion = list(&listed["entries"]).iter().rfind(|it| it.to_string().contains("delete"));
-    deletion.cloned().with_context(|| format!("no deletion in {listed}"))
+    let listed = desk.run("etcdsnap wal data -w json")?.stdout_text();
+    let deletion = listed.lines().find(|line| line.contains(r#""kind":"delete-range""#));
+    Ok(serde_json::from_str(deletion.with_context(|| format!("no deletion in {listed}"))?)?)
 }
 
 /// `troubles::the_advice_ends_v2_request` shows that 3.7.3 exits on the same files.
