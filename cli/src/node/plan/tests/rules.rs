@@ -446,7 +446,6 @@ fn assert_rules_hold_for_seed(
 }
 
 #[test]
-#[ignore = "slow: runs in the gate"]
 fn no_plan_and_no_advice_breaks_a_rule() {
     let requests = REQUESTS.map(parse_request);
     let doctor = parse_request("doctor");
