@@ -223,6 +223,10 @@ def main(campaigns: list[ModuleType]) -> int:
         what = (campaign.__doc__ or "").partition("\n")[0]
         campaign.add_modes(Modes(names.add_parser(campaign.__name__, help=what)))
     options = parser.parse_args()
+    if not options.peers.is_dir():
+        parser.exit(2, f"error: {options.peers} is missing; run testdata/peers/build\n")
+    if not shutil.which(options.etcdsnap):
+        parser.exit(2, f"error: {options.etcdsnap} is no program; build etcdsnap\n")
 
     with scratch() as temporary:
         folder = options.keep or temporary
@@ -233,4 +237,5 @@ def main(campaigns: list[ModuleType]) -> int:
         except MissingPeer as error:
             parser.exit(2, f"error: {error}\n")
     result.print_summary()
+    print("passed" if result.has_passed() else "FAILED")
     return 0 if result.has_passed() else 1
