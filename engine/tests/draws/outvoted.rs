@@ -9,6 +9,7 @@ use etcdsnap_engine::{
 use crate::harness::{draw::Drawn, life::Life, outcome::Outcome};
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn copies_from_before_a_difference_do_not_vote() {
     let life = Life::kubernetes();
     let old_dirs = [life.input("29/cp1"), life.input("30/cp2")];

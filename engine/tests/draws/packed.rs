@@ -25,6 +25,7 @@ use crate::harness::{
 };
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_log_continues_a_compressed_backup_without_unpacking_it() {
     let mut options = Options::default();
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);

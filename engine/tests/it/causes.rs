@@ -119,6 +119,7 @@ fn a_truncated_file_is_one_finding() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_consequence_has_its_cause_and_nothing_is_lost_among_them() {
     let mut rng = fastrand::Rng::with_seed(7);
     let (mut all, mut causes) = (0, 0);

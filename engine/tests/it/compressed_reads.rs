@@ -296,6 +296,7 @@ fn the_copy_is_dropped_if_other_files_need_its_space() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn find_reports_all_matches_in_key_order_even_if_they_do_not_fit_into_its_memory() {
     // With the longer keys, the matches exceed what `find` keeps from its first pass.
     for key_len in [1, 1 << 20] {

@@ -156,6 +156,7 @@ fn exactly_the_named_keys_are_lost() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_index_answers_as_the_snapshot_does() {
     let pair = Pair::new(12_000, (0, 900));
     let (path, all) = (pair.file(&pair.bytes), read(&pair.plain, Which::default()).unwrap());

@@ -127,6 +127,7 @@ fn samples() -> Vec<(u32, Vec<u8>, Value)> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn objects_of_every_version_are_decoded_and_encoded_like_there() {
     let mut versions = BTreeMap::new();
     let mut kinds = std::collections::BTreeSet::new();

@@ -210,6 +210,7 @@ proptest! {
     /// With any damage, the map must be the same for every number of threads, have a use for every page, and report
     /// only damage that the check also finds.
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn a_map_of_damage_is_the_same_at_any_number_of_threads(
         hits in prop::collection::vec((any::<prop::sample::Index>(), 0usize..64, any::<u8>()), 1..6),
         cut in prop::option::weighted(0.2, any::<prop::sample::Index>()),

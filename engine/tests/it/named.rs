@@ -192,6 +192,7 @@ fn a_repeated_child_is_reported_by_its_page() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn elements_of_every_real_file_are_packed() {
     let testdata = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata");
     let list = |folder: &str| -> Vec<_> {

@@ -45,6 +45,7 @@ fn salvaged(input: &Path, out: &Path) -> salvage::Salvaged {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_output_depends_on_the_number_of_threads() {
     let dir = tempfile::tempdir().unwrap();
     let (input, out) = (dir.path().join("input.db"), dir.path().join("out.db"));

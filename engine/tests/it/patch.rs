@@ -181,6 +181,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(sample_or(1, amount(4, 32))))]
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn any_buckets_can_be_patched_twice(
         contents in buckets(),
         shift in 10..=16_u32,

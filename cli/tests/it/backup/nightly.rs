@@ -291,6 +291,7 @@ fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_job_needs_a_sound_backup_that_is_neither_old_nor_from_the_future() {
     let dir = two_clusters();
     let dir = dir.path();

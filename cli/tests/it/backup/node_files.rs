@@ -215,6 +215,7 @@ fn a_blank_machine_gets_the_configuration_but_no_log_or_data() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_ca_and_the_keys_of_a_node_fit_in_every_encoding() {
     let site = Site::new();
     let files = [CA, ENCRYPTION, "etc/kubernetes/manifests/kube-apiserver.yaml"]
@@ -301,6 +302,7 @@ fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_missing_or_cut_tar_is_an_error() {
     let site = Site::new();
     site.save("snapshot.db b.age", 0);
@@ -399,6 +401,7 @@ fn only_an_expired_certificate_in_use_is_named() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_kms_is_named_as_unchecked() {
     let site = Site::new();
     let mut db = fs::read(site.at("snapshot.db")).unwrap();

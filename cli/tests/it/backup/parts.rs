@@ -33,6 +33,7 @@ pub fn restores(dir: &Path, input: &str, (revision, keys): (u64, u64)) -> Value 
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_deltas_that_came_during_a_compaction_are_applied() {
     let dir = case("gardener-compacted");
     let dir = dir.path();

@@ -45,6 +45,7 @@ fn a_disk_image_is_salvaged_from_a_pipe() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn explain_stops_at_the_limit_and_explains_what_it_has_read() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

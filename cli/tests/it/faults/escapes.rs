@@ -135,6 +135,7 @@ fn a_printed_command_names_exactly_its_file() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn text_for_people_has_no_control_character_even_in_a_pipe() {
     let dir = files();
     for line in [

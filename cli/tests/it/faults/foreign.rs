@@ -476,6 +476,7 @@ fn doctor_recognises_a_big_endian_db_and_does_not_recommend_salvage() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_snapshot_in_a_tar_archive_is_no_damaged_snapshot() {
     let dir = unpack("clean-36");
     let snapshot = fs::read(dir.path().join("snapshot.db")).unwrap();

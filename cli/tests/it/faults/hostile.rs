@@ -257,6 +257,7 @@ fn databases_with_hostile_numbers_have_a_report() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_report_stays_small_with_long_names_and_addresses() {
     let dir = tempfile::tempdir().unwrap();
     let (path, long) = (dir.path().join("long.db"), "n".repeat(1 << 20));

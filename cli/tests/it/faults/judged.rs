@@ -151,6 +151,7 @@ fn salvage_suggests_freed_pages_for_missing_revisions_unless_it_has_read_them() 
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn salvage_and_verify_agree_about_the_output() {
     let sound = unpack("clean-36");
     let sound = fs::read(sound.path().join("snapshot.db")).unwrap();
@@ -191,6 +192,7 @@ fn salvage_and_verify_agree_about_the_output() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_answer_reports_uncommitted_entries() {
     let dir = case("quorum-committed-37");
     let [path, other, out, page] = ["n1", "n2", "out", "page"].map(|name| dir.path().join(name));

@@ -34,6 +34,7 @@ fn a_log_may_have_holes_and_any_line_ends_but_no_endless_line() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_drop_in_is_followed_or_refused() {
     let dir = case("flag-before-command");
     let dir = dir.path();

@@ -268,6 +268,7 @@ fn another_users_link_in_a_world_writable_directory_is_followed_as_the_kernel_do
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn open_descriptors_are_written_to_and_never_resolved() {
     let dir = unpack("clean-36");
     let at = |name: &str| dir.path().join(name);

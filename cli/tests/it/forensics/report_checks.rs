@@ -25,6 +25,7 @@ fn results(dir: &Path, input: &str, code: i32) -> BTreeMap<String, &'static str>
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_report_has_the_checks_of_verify_and_names_the_skipped_ones() {
     let dir = case("report-omits-failed-check");
     let dir = dir.path();

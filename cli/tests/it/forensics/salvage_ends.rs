@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_db_is_found_at_any_offset_in_an_image() {
     let dir = case("disk-image");
     let dir = dir.path();

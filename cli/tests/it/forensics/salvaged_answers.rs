@@ -246,6 +246,7 @@ fn a_complete_wal_gives_the_whole_answer_and_the_exit_code_still_shows_the_damag
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_damaged_snapshot_answers_whether_or_not_it_is_compressed() {
     let dir = unpack("kube-36");
     let dir = dir.path();
@@ -351,6 +352,7 @@ fn a_state_that_several_entries_leave_open_is_not_blamed_on_the_first() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_period_ends_by_the_times_of_the_changes_if_its_revision_is_unknown() {
     for dir in [incident_without_db(), incident_with_cut_wal()] {
         let entries = |line: &str| {

@@ -104,6 +104,7 @@ fn filters_select_the_same_lines_as_filtering_the_full_output() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_values_also_applies_to_transactions() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");
@@ -136,6 +137,7 @@ fn secrets_are_masked_by_default() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_torn_record_is_the_last_line_and_not_damage() {
     let dir = unpack("clean-36");
     let segment = segment(&dir.path().join("data"));
@@ -307,6 +309,7 @@ fn v2_log() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_log_without_a_db_is_read_and_summarized() {
     let dir = tempfile::tempdir().unwrap();
     let name = "0000000000000000-0000000000000000.wal";

@@ -131,6 +131,7 @@ fn a_snapshot_with_a_wrong_checksum_is_not_served() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_restore_refuses_a_lone_file_without_a_checksum() {
     let dir = unpack("kube-36");
     let dir = dir.path();

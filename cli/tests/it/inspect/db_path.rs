@@ -82,6 +82,7 @@ fn a_foreign_or_unreadable_wal_beside_a_db_is_reported() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_restore_of_a_db_behind_its_wal_prints_both_choices() {
     let dir = unpack("crashed-36");
     let dir = dir.path();

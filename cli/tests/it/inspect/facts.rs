@@ -100,6 +100,7 @@ pub fn state(root: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn status_and_hashkv_equal_those_of_the_real_tools() {
     for name in SNAPSHOTS {
         let (dir, facts) = (unpack(name), facts(name));
@@ -154,6 +155,7 @@ fn the_snapshot_of_a_killed_idle_member_equals_the_servers() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn commands_do_not_change_inputs_and_do_not_depend_on_threads() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");

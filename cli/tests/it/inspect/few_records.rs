@@ -91,6 +91,7 @@ fn an_absent_key_is_searched_in_the_log() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn only_queries_that_need_it_verify_all_records() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");

@@ -113,6 +113,7 @@ fn a_terminal_only_shows_hard_states_on_request() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_table_keeps_its_answer_at_80_columns() {
     let dir = unpack("clean-36");
     std::fs::create_dir(dir.path().join("backups")).unwrap();

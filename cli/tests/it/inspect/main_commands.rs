@@ -89,6 +89,7 @@ fn the_diagnosis_of_one_damaged_member_fits_one_screen() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn details_that_need_no_action_need_verbose() {
     let dir = damaged();
     let recover = "recover bad --data-dir new --dry-run";

@@ -3,6 +3,7 @@
 use crate::{inspect::facts::case, support::program::etcdsnap_command};
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_read_reports_an_emptied_leaf_and_a_torn_newest_meta_page() {
     let dir = case("kv-absent-after-damage");
     let run = |line: &str, file: &str| {

@@ -94,6 +94,7 @@ fn every_command_says_once_what_it_rebuilt() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_checksum_of_a_snapshot_is_listed_when_a_wal_continues_it() {
     let dir = demo_files();
     let dir = &dir.path().join("practice");

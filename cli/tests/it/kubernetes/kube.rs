@@ -234,6 +234,7 @@ fn deleted_objects_come_from_the_history_and_else_from_the_wal() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn deleted_objects_that_exist_or_never_did_are_named() {
     let dir = unpack("kube-36");
     let deleted = |args: &[&str]| kube(&[&["deleted", "data"], args].concat(), dir.path());

@@ -48,6 +48,7 @@ fn a_change_has_its_client_its_time_and_the_values_of_its_fields() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn of_compacted_versions_is_told_who_last_wrote_what() {
     let dir = unpack("kube-36");
     let mut command = etcdsnap_command();

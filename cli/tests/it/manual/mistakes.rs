@@ -173,6 +173,7 @@ fn refusal(dir: &Path, line: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_kind_of_mistake_gets_its_tip_and_nothing_is_run() {
     let dir = unpack("kube-36");
     let before = state(dir.path());
@@ -291,6 +292,7 @@ fn a_duration_means_that_long_ago_as_in_kubectl() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_empty_answer_suggests_a_command_that_finds_something() {
     let dir = unpack("kube-36");
     for (typed, note, next) in sampled(4, UNMATCHED) {

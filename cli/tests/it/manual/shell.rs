@@ -160,6 +160,7 @@ fn usage_errors_are_on_stderr_with_code_2() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn demo_keeps_its_files_only_in_a_new_private_directory() {
     let dir = tempfile::tempdir().unwrap();
     let (code, stdout, stderr) = run(&["demo", "--keep", dir.path().to_str().unwrap()]);

@@ -157,6 +157,7 @@ fn a_pipe_has_whole_lines_and_no_colours() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn quiet_only_keeps_important_messages_on_standard_error() {
     let dir = members();
     let text = all(|command| piped(dir.path(), command, &["-q"], &[]));

@@ -114,6 +114,7 @@ fn an_older_copy_shows_a_flipped_value() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_repeated_value_does_not_hide_a_restored_log() {
     let dir = case("restored-log-repeats-a-value");
     assert_eq!(gives_the_record(dir.path(), "cp1 last.db", 0)["keys"], 99);

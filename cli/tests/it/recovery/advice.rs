@@ -75,6 +75,7 @@ fn the_commands_for_kubeadm_have_its_certificates_and_start_its_pod() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_manifest_is_passed_on() {
     let dir = case("doctor-drops-manifest");
     let dir = dir.path();
@@ -116,6 +117,7 @@ fn a_lost_log_alone_is_no_reason_for_a_new_cluster() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_salvage_keeps_the_member_with_and_without_its_log() {
     let dir = case("salvage-forgets-member");
     let dir = dir.path();
@@ -202,6 +204,7 @@ fn a_cluster_that_was_just_founded_says_so() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_volumes_of_bitnami_lead_to_their_section_of_the_guide() {
     let dir = case("chart-restarts");
     let paths = [0, 1, 2].map(|number| format!("etcd-{number}/bitnami/etcd/data"));

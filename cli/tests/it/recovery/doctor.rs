@@ -58,6 +58,7 @@ pub fn keys(path: &Path) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_recommended_commands_keep_every_acknowledged_write() {
     let dir = case("quorum-committed-37");
     let member = |name: &str| dir.path().join(name);
@@ -401,6 +402,7 @@ fn a_history_without_a_majority_is_not_chosen() {
 
 /// It joins as a learner again, and nobody makes it a voter.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_damaged_learner_is_replaced() {
     let dir = unpack("cluster3-36");
     let member = |name: &str| dir.path().join(name);

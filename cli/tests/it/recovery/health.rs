@@ -69,6 +69,7 @@ fn the_neighbouring_releases_that_refuse_a_dir_are_named() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_release_comes_from_a_flag_or_from_the_image() {
     let dir = case("refusing-release-unnamed");
     let dir = dir.path();

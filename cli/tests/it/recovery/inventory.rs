@@ -87,6 +87,7 @@ fn a_member_without_a_db_is_found_alike_in_a_directory_and_a_tar() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_snapshot_beside_the_member_counts_only_if_it_is_newer() {
     let dir = case("newer-users-same-revision");
     let dir = dir.path();

@@ -341,6 +341,7 @@ fn the_log_reveals_a_changed_value_in_the_db() {
 
 /// A restore created this log, so it does not have every entry since the first.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_log_without_its_beginning_reveals_a_changed_value_too() {
     let dir = case("older-copy-elected");
     let data = dir.path().join("m2");
@@ -440,6 +441,7 @@ fn a_db_with_a_revision_that_its_log_does_not_explain_is_not_healthy() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_log_reveals_a_changed_role_in_the_db() {
     let dir = unpack("authon-36");
     let data = dir.path().join("data");

@@ -5,6 +5,7 @@ use std::fs;
 use crate::inspect::facts::{etcdsnap, text, unpack};
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_sqlite_database_and_its_journals_in_a_data_dir_are_no_loss() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -19,6 +20,7 @@ fn a_sqlite_database_and_its_journals_in_a_data_dir_are_no_loss() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_metadata_of_k3s_is_no_backup_but_a_ruined_backup_is_reported() {
     let dir = unpack("crashed-36");
     let backups = dir.path().join("backups");

@@ -41,6 +41,7 @@ pub fn values(path: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_log_of_a_restored_cluster_continues_its_backup() {
     let dir = case("restored-cluster-db-lost");
     let dir = dir.path();
@@ -210,6 +211,7 @@ fn two_of_five_members_are_no_majority() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_printed_command_has_the_key_of_an_encrypted_backup() {
     use age::secrecy::ExposeSecret as _;
     let dir = case("encrypted-backup-and-wal");
@@ -336,6 +338,7 @@ fn a_healthy_cluster_takes_a_few_lines() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_data_dir_of_k3s_or_rke2_gets_their_steps() {
     for (program, unit) in [("k3s", "k3s"), ("rke2", "rke2-server")] {
         let dir = case("quorum-committed-37");

@@ -59,6 +59,7 @@ fn asks(dir: &Path, inputs: &str) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn stale_compares_fail_again() {
     for bump in [0, 5000, BUMP] {
         let start = BACKUP + bump;
@@ -117,6 +118,7 @@ fn an_unknown_bump_that_nothing_depends_on_is_passed_by_far() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_wrong_backup_is_refused_and_the_right_one_is_found() {
     for bump in [0, BUMP] {
         let start = BACKUP + bump;

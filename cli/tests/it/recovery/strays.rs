@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn entries_that_a_server_cut_off_are_found() {
     for (name, entries) in
         [("log-cut-by-server", "15 to 35"), ("wal-with-other-name", "508 to 708")]

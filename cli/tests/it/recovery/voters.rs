@@ -62,6 +62,7 @@ fn promoted_learners_stay_voters() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_files_of_the_nodes_win_over_stored_addresses() {
     let dir = case("moved-cluster");
     let (dir, names) = (dir.path(), ["cp1", "cp2", "cp3"]);

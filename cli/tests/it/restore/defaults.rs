@@ -94,6 +94,7 @@ fn the_derived_ids_never_change() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_second_restore_of_a_node_is_refused_with_flags_that_work() {
     // The first restore, and the cause that the second one reports.
     for (name, first, cause) in [
@@ -120,6 +121,7 @@ fn a_second_restore_of_a_node_is_refused_with_flags_that_work() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_nightly_job_goes_on_under_the_new_id_without_an_alarm() {
     for name in ["clean-36", "kube-36"] {
         let dir = unpack(name);

@@ -65,6 +65,7 @@ fn changed<'n>(old: &str, new: &'n str) -> Vec<&'n str> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_node_gets_a_data_dir_beside_its_old_one_and_a_manifest_for_it() {
     for (name, member, url) in [
         ("1.16.15-joined.yaml", "cp3", "https://10.0.0.13:2380"),
@@ -217,6 +218,7 @@ fn a_mount_may_get_its_sub_path_through_a_merge_key() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
     let plain = manifest("1.36.3-cp1.yaml");
     let flag = |new: &str| {

@@ -101,6 +101,7 @@ fn a_period_that_the_input_does_not_cover_is_named_in_json() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_chosen_objects_of_an_archive_are_those_of_its_snapshot() {
     let dir = case("namespace-older-deletions");
     let dir = dir.path();

@@ -22,6 +22,7 @@ fn at(path: &Path, zone: &str, time: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn pasted_forms_mean_the_same_moment() {
     let dir = unpack("kube-36");
     let path = dir.path().join("snapshot.db");
@@ -122,6 +123,7 @@ fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn before_leaves_out_what_happened_at_that_time() {
     let dir = unpack("kube-36");
     let data = dir.path().join("data");

@@ -209,6 +209,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn different_keys_stay_different() {
         let map = KeyMap::new(b"s");
         let mut met = HashSet::new();

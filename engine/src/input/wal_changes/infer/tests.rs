@@ -235,6 +235,7 @@ fn kubernetes(random: &mut fastrand::Rng) -> Member {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn nearly_all_writes_of_an_api_server_get_their_outcome() {
     for seed in 0..8 {
         let member = kubernetes(&mut fastrand::Rng::with_seed(seed));
@@ -333,6 +334,7 @@ fn any_request(random: &mut fastrand::Rng, member: &Member) -> InternalRaftReque
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_result_contradicts_the_replay_whatever_clients_send() {
     let mut outcomes = Vec::new();
     for seed in sampled(20, 0..600) {

@@ -226,6 +226,7 @@ fn the_lock_is_that_of_the_first_release() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_idle_day_takes_under_thirty_thousand_requests() {
     let site = Site::new(0, |_, options| options.keep = Some(duration(7 * DAY)));
     let mut bed = Bed::new(&site, &[0]);

@@ -42,6 +42,7 @@ struct Year<'y> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_year_of_mishaps_loses_no_moment_and_misdates_none() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let (first, years) = (

@@ -114,6 +114,7 @@ fn finding_codes(answer: &Answer) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn members_that_lack_what_was_committed_are_not_started() {
     let up_to_date = member(1, &[1, 1, 1, 1, 1], 5);
     let lagging = |id| member(id, &[1, 1], 2);
@@ -184,6 +185,7 @@ fn members_with_the_same_name_get_different_ones() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_name_that_the_flags_of_etcd_cannot_contain_is_replaced() {
     for name in ["a,b", "a=b", "../a", ".."] {
         let commands = commands_with_edited_members(1, |member| member.name = name.to_owned());
@@ -229,6 +231,7 @@ fn all_lost_members_are_removed_before_one_is_added() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn etcdctl_gets_a_user_if_authentication_is_on() {
     let mut inputs = members_with_one_key(&[1, 2]);
     let without_auth = commands_if_no_other_member_runs(&inputs).concat();
@@ -314,6 +317,7 @@ fn commands_with_edited_members(
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn commands_that_cannot_be_run_fill_no_memory() {
     let huge_text = "n".repeat(1 << 20);
     let commands = commands_with_edited_members(3, |member| member.name.clone_from(&huge_text));
@@ -336,6 +340,7 @@ fn commands_that_cannot_be_run_fill_no_memory() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn what_diverged_is_called_overruled_only_where_nobody_missing_can_have_committed_it() {
     // With five voters, the three others may have had a leader of term 5 that committed entries 3
     // and 4.
@@ -383,6 +388,7 @@ fn revisions_that_were_overruled_make_no_second_history() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn dbs_without_a_log_are_not_compared_across_clusters() {
     let db_without_wal = |id: u64, voters: &[u64]| {
         let mut input = member(id, &[], 0);

@@ -34,6 +34,7 @@ fn pick_random_survivors(raft: &mut RaftSimulation) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_choice_holds_what_clients_were_told_whoever_is_missing() {
     let mut complete_cases = 0;
     let mut incomplete_cases = 0;
