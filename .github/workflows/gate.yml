@@ -4,6 +4,11 @@ on:
     branches: ["**"]
   pull_request:
   workflow_call:
+    inputs:
+      extended:
+        description: Whether to run the extended checks after the gate
+        type: boolean
+        default: false
 permissions:
   contents: read
 jobs:
@@ -19,6 +24,8 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       - run: .ci/run
+      - if: inputs.extended
+        run: .ci/run extended
       # The names of these logs have colons, which an artifact may not have.
       - if: failure()
         run: tar -czf logs.tar.gz --ignore-failed-read target/tmp/conformance-logs

@@ -6,6 +6,10 @@ on:
 permissions:
   contents: read
 jobs:
+  extended:
+    uses: ./.github/workflows/gate.yml
+    with:
+      extended: true
   fuzz:
     runs-on: ubuntu-24.04
     container: rust:1.100-bookworm

@@ -7,6 +7,8 @@ permissions:
 jobs:
   gate:
     uses: ./.github/workflows/gate.yml
+    with:
+      extended: true
   drills:
     uses: ./.github/workflows/drills.yml
   build:
