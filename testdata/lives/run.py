@@ -2,6 +2,7 @@
 
 import sys
 
+import damage
 import failpoints
 import incidents
 import outages
@@ -9,4 +10,4 @@ import statements
 from harness.campaign import main
 
 if __name__ == "__main__":
-    sys.exit(main([outages, statements, failpoints, incidents]))
+    sys.exit(main([outages, statements, failpoints, incidents, damage]))

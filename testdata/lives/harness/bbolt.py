@@ -90,7 +90,7 @@ class Db:
             value = None if len(item.key) > REVISION_BYTES else record.get(5, b"")
             numbers = (record.get(it, 0) for it in (4, 2, 6))
             # The marker of a bump has no key.
-            if key := record.get(1, b"").decode():
+            if key := record.get(1, b"").decode(errors="backslashreplace"):
                 yield Change(record.get(3, 0), key, value, *numbers)
 
     def state(self) -> State:

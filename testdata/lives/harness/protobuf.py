@@ -32,3 +32,13 @@ def varint(value: int) -> bytes:
     if value < 128:
         return bytes([value])
     return bytes([value & 127 | 128]) + varint(value >> 7)
+
+
+def encode(message: Fields) -> bytes:
+    """The reverse of `fields`, with the fields in the order of their numbers."""
+    return b"".join(
+        varint(number << 3 | LENGTH_DELIMITED) + varint(len(value)) + value
+        if isinstance(value, bytes)
+        else varint(number << 3) + varint(value)
+        for number, value in sorted(message.items())
+    )
