@@ -1,10 +1,13 @@
 //! The context of every command, and its messages on stderr.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    sync::{Mutex, PoisonError},
+};
 
 use etcdsnap_engine::{
     archive::Unpacking,
-    finding::{Code, Finding, Severity},
+    finding::{Code, Finding, Integrity, Severity},
     jobs::{Answered, StateRead, Topic},
 };
 
@@ -27,11 +30,8 @@ pub struct Context {
     pub salvage: bool,
     /// Whether a command that only reads leaves the checksum of a snapshot unchecked.
     pub skip_hash_check: bool,
-    /// Whether an answer comes from a damaged WAL or archive, or from a salvage. The exit code is
-    /// then 1.
-    damaged: AtomicBool,
-    /// Whether an answer may lack records, because WAL entries are lost or it comes from a salvage.
-    has_holes: AtomicBool,
+    /// The worst integrity of the states that were reported.
+    integrity: Mutex<Integrity>,
     /// Whether an answer has named gaps in the history that it covers.
     has_gaps: AtomicBool,
     /// Whether a salvage has found no record at all.
@@ -52,8 +52,7 @@ impl Context {
             unpacking,
             salvage: false,
             skip_hash_check: false,
-            damaged: AtomicBool::new(false),
-            has_holes: AtomicBool::new(false),
+            integrity: Mutex::default(),
             has_gaps: AtomicBool::new(false),
             lacks_db: AtomicBool::new(false),
             skipped_db: AtomicBool::new(false),
@@ -87,8 +86,6 @@ impl Context {
         let uncertain = output::uncertain(state, judges_logs);
         uncertain.iter().for_each(|message| say(&output::escape(&message.line(input))));
 
-        let mut is_damaged =
-            (self.salvage && state.rebuilt.is_some()) || (state.lacking.is_some() && !judges_logs);
         for (topic, finding) in state.all_findings() {
             match (topic, finding.severity) {
                 // A command that judges its inputs has these among its own findings.
@@ -96,24 +93,22 @@ impl Context {
                 (Topic::Data, Severity::Note) => {
                     self.warn(&Message::note(output::escape(&finding.message)).line(input));
                 }
-                (Topic::Data | Topic::Archive, severity) => {
-                    is_damaged |= *topic == Topic::Archive || severity == Severity::Damage;
+                (Topic::Data | Topic::Archive, _) => {
+                    say(&output::finding_message(finding).line(input))
+                }
+                (Topic::Wal, _) if !judges_logs && !output::is_described_as_uncertain(finding) => {
                     say(&output::finding_message(finding).line(input));
                 }
                 // The lines about the WAL and about the chosen time say the same in more detail.
                 _ => {}
             }
         }
-        self.damaged.fetch_or(is_damaged, Ordering::Relaxed);
+        let mut worst = self.integrity.lock().unwrap_or_else(PoisonError::into_inner);
+        *worst = state.integrity().max(*worst);
+        drop(worst);
 
-        let has_finding =
-            |code| state.findings_about(Topic::Data).any(|finding| finding.code == code);
-        let has_holes = state.lacking.as_ref().is_some_and(|lacking| !lacking.0.bridged)
-            || state.losses.as_ref().is_some_and(|losses| !losses.complete)
-            || [Code::Replay, Code::TornMeta, Code::RevisionGap].into_iter().any(has_finding);
-        self.has_holes.fetch_or(has_holes, Ordering::Relaxed);
-        self.skipped_db.fetch_or(has_finding(Code::DbDamaged), Ordering::Relaxed);
-
+        let has_skipped_db = state.findings_about(Topic::Data).any(|it| it.code == Code::DbDamaged);
+        self.skipped_db.fetch_or(has_skipped_db, Ordering::Relaxed);
         let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
         self.lacks_db.fetch_or(lacks_db, Ordering::Relaxed);
         if let Some(coverage) = &state.coverage {
@@ -134,7 +129,7 @@ impl Context {
     /// Returns the words to append to a statement that something is absent. They are empty unless a
     /// reported state may lack records.
     pub fn in_readable_part(&self) -> &'static str {
-        if self.has_holes.load(Ordering::Relaxed) { " in the readable data" } else { "" }
+        if self.integrity() == Integrity::Incomplete { " in the readable data" } else { "" }
     }
 
     /// Whether a salvage has found no record at all, so that only the WAL shows changes.
@@ -163,15 +158,20 @@ impl Context {
         self.ui.note(line);
     }
 
-    /// Returns the exit code of a command that would otherwise end with `exit`: [`Exit::Damage`] if
-    /// its answer comes from a damaged WAL or archive.
+    /// Returns the worst integrity of the states that were reported.
+    pub fn integrity(&self) -> Integrity {
+        *self.integrity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the exit code of a command that would otherwise end with `exit`. It is never 0 if a
+    /// reported state is not intact.
     pub fn exit(&self, exit: Exit) -> Exit {
-        if self.damaged.load(Ordering::Relaxed) { exit.max(Exit::Damage) } else { exit }
+        exit.max(self.integrity().into())
     }
 }
 
 /// Prints findings of damage, such as records that cannot be decoded.
 pub fn say_findings(findings: &[Finding]) -> Exit {
     findings.iter().for_each(|finding| say(&output::finding(finding)));
-    if findings.is_empty() { Exit::Success } else { Exit::Damage }
+    Exit::success_if(findings.is_empty())
 }

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, SystemFault, snapshot};
+use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, SystemFault, finding::Integrity, snapshot};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown, low_level};
 
@@ -36,6 +36,10 @@ pub enum Exit {
 }
 
 impl Exit {
+    /// Returns the exit code of a command that has run, and whose check has passed or not.
+    pub fn success_if(has_passed: bool) -> Self {
+        if has_passed { Self::Success } else { Self::Damage }
+    }
     /// Returns the exit code of a search. As in grep, it is 0 with a match and 1 without. A search
     /// that has not covered everything cannot show that there is no match, so it fails instead.
     pub fn of_search(has_match: bool, is_complete: bool) -> Self {
@@ -44,6 +48,12 @@ impl Exit {
             (false, true) => Self::Damage,
             (false, false) => Self::Failure,
         }
+    }
+}
+
+impl From<Integrity> for Exit {
+    fn from(integrity: Integrity) -> Self {
+        Self::success_if(integrity.is_intact())
     }
 }
 

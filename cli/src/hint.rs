@@ -61,6 +61,7 @@ pub fn advice(hint: Hint) -> String {
         Hint::RecoverFolder => "run `etcdsnap recover` on the directory to compare all of its files and find the newest data".to_owned(),
         Hint::AllowRedacted => "use a real backup. To start a test cluster on this copy, pass --allow-redacted to `restore` or `recover`".to_owned(),
         Hint::Recover => "run `etcdsnap recover` to rebuild the damaged values from the WAL".to_owned(),
+        Hint::ChooseRevision => "name a revision with --rev instead of a time. `etcdsnap log` lists the changes with their revisions".to_owned(),
         Hint::Entry => "choose one with --entry NAME".to_owned(),
         Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),
         Hint::DeltasTo(to) => format!("add --to {to} to `restore` or `save` to use the deltas up to that revision"),
@@ -105,6 +106,7 @@ pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
 /// Returns the flags or commands that do what the message of a finding with this `code` suggests.
 pub fn remedies(code: Code) -> &'static [&'static str] {
     match code {
+        Code::ArchiveGap => &["etcdsnap log", "--rev"],
         Code::AuthEnabled => &["--disable-auth"],
         Code::Downgrade => &["restore --cancel-downgrade"],
         Code::FileOwner => &["--owner"],

@@ -11,6 +11,7 @@ use std::{
 };
 
 use crate::{
+    base::finding::{Finding, Severity},
     base::os::SystemFault,
     base::progress::Interrupted,
     base::source,
@@ -159,6 +160,10 @@ pub enum Hint {
     EmptyValues,
     /// Use a real backup, or allow the restore of a redacted copy.
     AllowRedacted,
+    /// The requested time is not precise enough: name a revision.
+    ChooseRevision,
+    /// Set [`member::Options::accept_loss`] to get the result anyway.
+    AcceptLoss,
 }
 
 impl Hint {
@@ -260,6 +265,9 @@ pub enum Cause {
     /// What is left of a damaged input does not answer the question; the text says what it lacks.
     #[error("{0} (the input is damaged, and at most part of it can be read)")]
     Incomplete(String),
+    /// The result would not be complete because of this finding.
+    #[error("{}", .0.message)]
+    Loss(Finding),
 }
 
 impl Error {
@@ -453,6 +461,7 @@ impl Cause {
             Cause::Open(error) => kind_of_open(error),
             Cause::NotReplayed(error) if error.damage => ErrorKind::Damage,
             Cause::Lacking(_) | Cause::V2Store(_) | Cause::Incomplete(_) => ErrorKind::Damage,
+            Cause::Loss(finding) if finding.severity == Severity::Damage => ErrorKind::Damage,
             Cause::Api(error) => kind_of_api(error),
             Cause::Snapshot(error) => kind_of_snapshot(error),
             Cause::Restore(error) => kind_of_restore(error),
@@ -466,6 +475,7 @@ impl Cause {
             Cause::Locate(_)
             | Cause::Source(_)
             | Cause::NotReplayed(_)
+            | Cause::Loss(_)
             | Cause::Salvage(_)
             | Cause::Space(_)
             | Cause::Io(_)

@@ -61,7 +61,8 @@
 //! [`jobs`] has one function for each task of the `etcdsnap` program, such as saving to a file that
 //! appears only when it is complete. Start their options with `Default::default()`, and then set
 //! the fields. An answer is plain data, which serialises to the JSON of the program. Beside it,
-//! [`Answered`](jobs::Answered) says which state was read, and what that state may lack.
+//! [`Answered`](jobs::Answered) says which state was read. A job fails if its result may lack
+//! writes or have wrong values, unless you set [`accept_loss`](member::Options::accept_loss).
 //!
 //! [`recover`](jobs::recover) combines the members and backups of a dead cluster into the best
 //! possible state. By default, each old voter gets a data dir, and the revision rises by a multiple
@@ -71,11 +72,10 @@
 //! use etcdsnap_engine::{jobs::{PlainWords, recover}, progress::Silent};
 //!
 //! let found = recover::find(&["cp1".into(), "cp2".into()], &Default::default(), &Silent, &PlainWords)?;
-//! let is_whole = found.answer.recovery.as_ref().is_some_and(|recovery| recovery.is_whole());
 //! let mut cluster = recover::Cluster::default();
 //! cluster.root = Some("recovered".into());
 //! let restored = found.data_dirs(&cluster, &Silent)?;
-//! println!("revision {}, nothing is left out: {is_whole}", restored.revision);
+//! println!("recovered revision {}", restored.revision);
 //! # Ok::<(), etcdsnap_engine::Error>(())
 //! ```
 //!

@@ -172,6 +172,8 @@ impl Reading {
     /// Converts to the engine's options.
     pub fn options(&self, access: Access) -> member::Options {
         let mut options = member::Options::new(access);
+        // The program prints what may be missing, and exits with 1.
+        options.accept_loss = true;
         options.no_wal = self.no_wal;
         options.from_wal = self.until.from_wal;
         options.wal_dir.clone_from(&self.wal_dir);

@@ -131,7 +131,7 @@ fn history_in_backups(context: &Context, args: &args::History, shelf: &Shelf) ->
             false => "note: none of the backups that were read contains this key; add --prefix to match keys by prefix, or search with `etcdsnap find`",
         });
     }
-    Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Success }))
+    Ok(Answer::new(text, Exit::success_if(!has_gap)))
 }
 
 /// Lists all changes.

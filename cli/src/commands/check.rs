@@ -1,12 +1,12 @@
 //! `check`: checks the page tree.
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::check::check;
+use etcdsnap_engine::{finding::Integrity, jobs::check::check};
 
 use super::Context;
 use crate::{
     args::{File, Format, Reading},
-    exit::{Answer, Exit},
+    exit::Answer,
     input,
     output::{self, Table, escape},
 };
@@ -44,5 +44,5 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
             lines.chain([summary]).collect()
         }
     };
-    Ok(Answer::new(text, if report.sound { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::new(text, Integrity::of_files(&report.findings).into()))
 }

@@ -66,11 +66,12 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     Ok(Answer::success(match context.global.format {
         Format::Simple => {
             let text = format!(
-                "{} {path}: {} instead of {}, with {} removed\n",
+                "{} {path}: {} instead of {}, with {} removed{}\n",
                 if args.dry_run { "would write" } else { "wrote" },
                 output::size(*bytes),
                 output::size(*source_bytes),
                 counted(removed.records, "record", "records"),
+                output::caveat(&compacted.state),
             );
             let planned = || output::render_planned_files(&compacted.planned) + DRY_RUN;
             if args.dry_run { text + &planned() } else { text }

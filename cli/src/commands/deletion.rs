@@ -138,6 +138,7 @@ impl MissingKeys<'_> {
         let mut options = put_back::Options::default();
         // A clone of `self.reading` would reuse the state that is still open.
         options.reading = Options::new(self.reading.access);
+        options.reading.accept_loss = true;
         options.reading.unpacking = self.reading.unpacking.clone();
         options.reading.wal_dir.clone_from(&self.reading.wal_dir);
         options.which = which.clone();

@@ -99,7 +99,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         Format::Json => output::json_about(&(), &compared.states)?,
         _ => String::new(),
     };
-    let exit = if head.is_empty() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(head.is_empty());
     Ok(Answer::long(compared.answer.sink.finish(&tail, true)?, exit))
 }
 

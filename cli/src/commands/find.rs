@@ -4,9 +4,8 @@ use std::{collections::BTreeSet, os::unix::ffi::OsStrExt as _};
 
 use anyhow::{Result, anyhow, ensure};
 use etcdsnap_engine::{
-    finding::{Code, counted},
+    finding::counted,
     jobs::{
-        Topic,
         find::{Location, Match, Options, Place, Unopened, find},
         trace::{self, Matches, Shelf},
         wal::Outcome,
@@ -89,12 +88,8 @@ fn search_input(context: &Context, args: &Find, mut options: Options) -> Result<
     suggest_flags(context, args, found.hidden > 0, found.unopened.iter());
     warn_missing_namespace(args, found.lacks_namespace);
 
-    let unusable_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
-    let has_skipped_db = state.findings_about(Topic::Data).any(|it| unusable_db.contains(&it.code));
-    let is_salvaged = context.salvage && context.exit(Exit::Success) == Exit::Damage;
-    let unreliable = [Code::Digest, Code::DigestCut, Code::Replay];
-    let is_unreliable = state.findings_about(Topic::Data).any(|it| unreliable.contains(&it.code));
-    let exit = if has_skipped_db || is_salvaged || is_unreliable {
+    // As in grep, 1 means that nothing matches, so damage needs another exit code.
+    let exit = if !state.integrity().is_intact() {
         Exit::Failure
     } else {
         Exit::of_search(found.count > 0, found.has_searched_everything(&state))

@@ -43,7 +43,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
 
     let Answered { answer: readable, state, .. } = context.with_input_notes_printed(answered);
     output::findings(&readable.info.findings).iter().for_each(|line| say(line));
-    let exit = if readable.is_sound() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(readable.is_sound());
     let text = match context.global.format {
         Format::Json => output::json_about(&readable, [&state])?,
         format => render(format, &readable, state.rebuilt.is_some())?,
@@ -183,7 +183,7 @@ fn describe_archive(context: &Context, found: &Moments) -> Result<Answer> {
             ("Moments", span.to_string()),
         ]);
     }
-    let exit = if found.is_sound() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(found.is_sound());
     Ok(Answer::new(format_rows(context.global.format, found, rows)?, exit))
 }
 

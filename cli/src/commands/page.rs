@@ -33,7 +33,7 @@ pub fn run(context: &Context, args: &args::Page) -> Result<Answer> {
         Format::Table => table(&page, args.hex),
         Format::Fields => fields(&page, args.hex),
     };
-    Ok(Answer::new(text, if page.is_sound() { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::new(text, Exit::success_if(page.is_sound())))
 }
 
 /// Formats an element as its index, its key, and a description of its child page, bucket or value.

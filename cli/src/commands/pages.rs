@@ -46,7 +46,7 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
 
 /// Returns [`Exit::Damage`] if a page cannot be read, is missing, or is used twice.
 pub fn exit_of(file: &FilePages) -> Exit {
-    if file.is_whole() { Exit::Success } else { Exit::Damage }
+    Exit::success_if(file.is_whole())
 }
 
 /// Reports pages that cannot be read. If the file has no readable tree, explains what the list

@@ -95,7 +95,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     if context.global.format != Format::Simple || args.output.as_deref() == Some(Path::new("-")) {
         recover_command.report_on_stderr();
     }
-    answer.exit = if recovery.is_whole() { Exit::Success } else { Exit::Damage };
+    answer.exit = recovery.integrity.into();
     Ok(answer)
 }
 
@@ -418,6 +418,14 @@ impl RecoverCommand<'_> {
             false if self.recovery.is_complete_and_intact() => {
                 match self.recovery.omissions.iter().any(|it| it.code == Code::V2Data) {
                     true => ("RECOVERED WITH LOSS", "but the data of the v2 API is left out"),
+                    false
+                        if self.recovery.omissions.iter().all(|it| it.code == Code::NoMajority) =>
+                    {
+                        (
+                            "RECOVERED WITH POSSIBLE DATA LOSS",
+                            "but other members may have later writes",
+                        )
+                    }
                     false => {
                         ("RECOVERED WITH POSSIBLE DATA LOSS", "but writes may be missing or wrong")
                     }

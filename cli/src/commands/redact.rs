@@ -28,7 +28,7 @@ pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
     let redacted = redact(&args.path, &args.out, &options, &context.ui)?;
     say_caveats(context, args, &redacted);
     context.warn_if_file_replaced(&redacted.output);
-    let exit = if redacted.damaged { Exit::Damage } else { Exit::Success };
+    let exit = Exit::success_if(!redacted.damaged);
     let text = match context.global.format {
         Format::Simple => simple(&redacted),
         Format::Table => Table::of_fields(fields(&redacted)).render(),

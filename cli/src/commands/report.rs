@@ -69,7 +69,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     )?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);
-    let exit = if report.is_sound() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(report.is_sound());
 
     let filesystem = target.file().map(Filesystem::of);
     let space = Space::of(filesystem.iter().map(|it| (it, page.len() as u64)));
@@ -167,7 +167,7 @@ fn render(
     let planned = Planned::new(vec![(args.out.clone(), bytes)], space.to_vec());
     match format {
         Format::Simple if dry_run => Ok(output::render_planned_files(&planned) + DRY_RUN),
-        Format::Simple => Ok(report.parts.iter().map(|part| verdict_line(part, &path)).collect()),
+        Format::Simple => Ok(render_verdicts(report, &path)),
         Format::Json => output::json(&Json { dry_run, path, replaced, bytes, report, planned }),
         Format::Fields => Ok(output::fields(&fields(written, &path))),
         Format::Table => Ok(Table::of_fields(fields(written, &path)).render()),
@@ -190,13 +190,25 @@ fn fields(written: &WrittenPage<'_>, path: &str) -> Vec<(&'static str, String)> 
     fields
 }
 
-fn verdict_line(part: &Part<Section>, out: &str) -> String {
-    let verdict = match &part.read {
-        Err(_) => "NOT READ".to_owned(),
-        Ok(read) if read.sound => "OK".to_owned(),
-        Ok(read) if read.damage == 0 => read.verdict.replace('-', " ").to_uppercase(),
-        Ok(read) => format!("DAMAGED: {}", counted(read.damage, "problem", "problems")),
+fn render_verdicts(report: &Report<Section>, out: &str) -> String {
+    let is_explained = report.is_sound() || report.parts.iter().any(|part| !part.is_sound());
+    let line = |part: &Part<Section>| {
+        let verdict = match &part.read {
+            Err(_) => "NOT READ".to_owned(),
+            Ok(_) if !is_explained => title(report.answer.verdict.as_str()),
+            Ok(read) if read.sound => "OK".to_owned(),
+            Ok(read) if read.damage > 0 => {
+                format!("DAMAGED: {}", counted(read.damage, "problem", "problems"))
+            }
+            Ok(read) if !read.state.integrity().is_intact() => "POSSIBLY INCOMPLETE".to_owned(),
+            Ok(read) => title(read.verdict),
+        };
+        let input = output::escape(&part.path.display().to_string());
+        format!("{input}: {verdict}; wrote the report to the file {}\n", output::escape(out))
     };
-    let input = output::escape(&part.path.display().to_string());
-    format!("{input}: {verdict}; wrote the report to the file {}\n", output::escape(out))
+    report.parts.iter().map(line).collect()
+}
+
+fn title(verdict: &str) -> String {
+    verdict.replace('-', " ").to_uppercase()
 }

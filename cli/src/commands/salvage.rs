@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
-    finding::{Code, Finding, Place, Severity, counted},
+    finding::{Consequence, Finding, Place, Severity, counted},
     internal::{archive::has_packed_extension, shell},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
@@ -42,7 +42,7 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
         warnings.for_each(|finding| context.warn(&output::finding(finding)));
     }
 
-    let exit = if salvaged.whole { Exit::Success } else { Exit::Damage };
+    let exit = Exit::from(salvaged.integrity);
     let text = match context.global.format {
         Format::Json => output::json(&salvaged)?,
         Format::Simple => return Ok(Answer::judging(judge(args, &salvaged), exit)),
@@ -134,23 +134,30 @@ fn verdict(salvaged: &Salvaged) -> Verdict {
     let (title, tone, qualifier) = match (salvaged.whole, salvaged.is_all_there()) {
         (true, _) => ("SALVAGED", Tone::Good, "and nothing is lost"),
         (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "with the same damage as the source"),
+        _ if salvaged.findings.iter().any(is_loss_outside_db) => {
+            ("PARTLY SALVAGED", Tone::Bad, "but some data is lost or unverified")
+        }
         _ if salvaged.wal.replaces_db => {
             ("SALVAGED", Tone::Uneasy, "from a damaged db and its complete WAL")
         }
-        _ if salvaged.wal.records_supplied > 0
-            && salvaged.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
-        {
-            (
-                "SALVAGED",
-                Tone::Uneasy,
-                "from a damaged db, with the lost values recovered from the WAL",
-            )
-        }
+        _ if salvaged.wal.records_supplied > 0 => (
+            "SALVAGED",
+            Tone::Uneasy,
+            "from a damaged db, with the lost values recovered from the WAL",
+        ),
         (false, false) => ("PARTLY SALVAGED", Tone::Bad, "but some data is lost or unverified"),
     };
     let would = if salvaged.output.dry_run { "WOULD BE " } else { "" };
     let keys = counted(salvaged.keys.live, "key", "keys");
     Verdict::new(&format!("{would}{title}"), tone, &format!("{keys}, {qualifier}"))
+}
+
+/// Whether `finding` shows a loss that the WAL has not made up for.
+fn is_loss_outside_db(finding: &Finding) -> bool {
+    use Consequence::{LaterWritesMissing, V2DataMissing, WritesElsewhere, WritesMissing};
+    finding.consequences().any(|it| {
+        matches!(it, WritesMissing | LaterWritesMissing | WritesElsewhere | V2DataMissing)
+    })
 }
 
 /// Builds the answer in the default format: the facts, the losses, the findings and the next steps.

@@ -384,8 +384,12 @@ fn print_save_warnings(context: &Context, saved: &Saved) {
 fn summarize_snapshot(saved: &Saved) -> Summary<'static> {
     let path = escape(&saved.output.path.display().to_string());
     let verb = if saved.output.dry_run { "would be saved" } else { "saved" };
+    let caveat = output::caveat(&saved.state);
     Summary {
-        verdict: Verdict { line: format!("Snapshot {verb} at {path}\n"), ..Verdict::default() },
+        verdict: Verdict {
+            line: format!("Snapshot {verb} at {path}{caveat}\n"),
+            ..Verdict::default()
+        },
         facts: vec![("revision", saved.revision.to_string()), ("keys", saved.keys.to_string())],
         ..Summary::default()
     }

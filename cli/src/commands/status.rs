@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    finding::Severity,
+    finding::{Integrity, Severity},
     jobs::{
         Answered,
         status::{Checked, Status, status},
@@ -38,7 +38,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
         say(&output::finding(finding));
     }
 
-    let exit = if damage_count == 0 { Exit::Success } else { Exit::Damage };
+    let exit = Exit::from(Integrity::of_files(&findings));
     let text = match status {
         Some(answer) => render(context.global.format, &Answered { answer, committed, state })?,
         None => {

@@ -83,7 +83,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     if let Some(damage) = &listed.head.damage {
         say(&visible(format!("damage: {damage}").as_bytes()));
     }
-    let exit = if listed.head.damage.is_some() { Exit::Damage } else { Exit::Success };
+    let exit = Exit::success_if(listed.head.damage.is_none());
     Ok(Answer::long(listed.sink.finish("", false)?, exit))
 }
 

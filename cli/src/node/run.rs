@@ -197,10 +197,7 @@ impl<'h> PlanExecutor<'h> {
         if !self.console.is_dry_run {
             journal.enter(&self.host.node, Phase::Finished)?;
         }
-        Ok(Answer::new(
-            "",
-            if journal.accepted_data_losses.is_empty() { Exit::Success } else { Exit::Damage },
-        ))
+        Ok(Answer::new("", Exit::success_if(journal.accepted_data_losses.is_empty())))
     }
 
     /// Returns the line of the plan for the action that is under way.

@@ -33,7 +33,7 @@ pub use message::Message;
 pub use notices::{hold_notices, notice, release_notices};
 pub use planned::{DRY_RUN, render_planned_files, render_planned_space};
 pub use spool::{LongText, Piece, Spool, spool_with};
-pub use state::{replayed, running_server, uncertain};
+pub use state::{caveat, is_described_as_uncertain, replayed, running_server, uncertain};
 pub use table::Table;
 pub use terminal::{Tone, coloured, columns, escape};
 pub use times::{interval, short_interval};
@@ -41,7 +41,7 @@ pub use wrap::{error_line, finding_line, indented_finding_line, within, wrapped}
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    finding::Finding,
+    finding::{Finding, Integrity},
     jobs::{HistoryCoverage, StateRead},
     member::{Losses, Rebuilt},
 };
@@ -53,7 +53,7 @@ pub fn json(value: &impl Serialize) -> Result<String> {
 }
 
 /// Like [`json`], and adds to the object what is known about the `states` that were read: their
-/// findings, rebuilds, losses and history coverage.
+/// integrity, findings, rebuilds, losses and history coverage.
 pub fn json_about<'s>(
     value: &impl Serialize,
     states: impl IntoIterator<Item = &'s StateRead>,
@@ -63,6 +63,8 @@ pub fn json_about<'s>(
     struct WithInputReports<T> {
         #[serde(flatten)]
         value: T,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        integrity: Option<Integrity>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         input_findings: Vec<Finding>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,8 +79,9 @@ pub fn json_about<'s>(
     let rebuilt = states.iter().find_map(|state| state.rebuilt.clone());
     let losses = states.iter().filter_map(|state| state.losses.clone()).collect();
     let coverage = states.iter().filter_map(|state| state.coverage.clone()).collect();
+    let integrity = states.iter().map(|state| state.integrity()).max().filter(|it| !it.is_intact());
     let input_findings = states.into_iter().flat_map(StateRead::findings).collect();
-    json(&WithInputReports { value, input_findings, rebuilt, losses, coverage })
+    json(&WithInputReports { value, integrity, input_findings, rebuilt, losses, coverage })
 }
 
 /// Formats fields like etcdutl, one per line: `"Name" : value`.

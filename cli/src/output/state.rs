@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{
     Hint,
-    finding::counted,
+    finding::{Code, Finding, Integrity, counted},
     jobs::StateRead,
     member::{Base, Commit, Lacking, LogEnd},
 };
@@ -63,13 +63,11 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
 
     if let LogEnd::Torn(position) = &report.end
         && report.unsynced == 0
+        && !state.may_be_cut
     {
-        let description = if state.may_be_cut {
-            "is incomplete. The file is smaller than etcd's preallocated size, so later writes may be missing"
-        } else {
-            "is incomplete, as after a crash, and was ignored"
-        };
-        lines.push(Message::note(format!("the last WAL record, at {position}, {description}")));
+        lines.push(Message::note(format!(
+            "the last WAL record, at {position}, is incomplete, as after a crash, and was ignored"
+        )));
     }
 
     if !report.resalted.is_empty() {
@@ -143,6 +141,20 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
         lines.push(Message::new("damage", Lacking(broken.clone()).to_string()));
     }
     lines
+}
+
+/// Whether [`uncertain`] already has a message about this finding of the WAL.
+pub fn is_described_as_uncertain(finding: &Finding) -> bool {
+    matches!(finding.code, Code::WalDamaged | Code::RestoredLog | Code::UnsyncedWal)
+}
+
+/// Returns the words to append to the statement that a copy of `state` was written.
+pub fn caveat(state: &StateRead) -> &'static str {
+    match state.integrity() {
+        Integrity::Intact => "",
+        integrity if integrity.is_complete() => ", but its input is damaged",
+        _ => ", but it may be incomplete",
+    }
 }
 
 /// Says what to do about files that a running server is writing to.

@@ -115,7 +115,7 @@ impl<'p> Reader<'p> {
 
         // The first query checks the checksum during its scan.
         let opening = reading.with_needed_content(NeededContent::Records).without_hash_check();
-        ask(path.as_ref(), &opening.following_moment(), progress, |_| Ok(()))?;
+        ask(path.as_ref(), &opening.following_moment().accepting_loss(), progress, |_| Ok(()))?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
     }
 
@@ -188,7 +188,8 @@ impl<'p> Reader<'p> {
     /// # Errors
     /// If a page or record is damaged, records or WAL entries are lost, the WAL is truncated, or
     /// the newest meta page is invalid and no WAL supplies its writes. To read what is left, set
-    /// [`Options::salvage`], or set [`Options::to`] to the entry in [`Error::next`].
+    /// [`Options::accept_loss`] or [`Options::salvage`], or set [`Options::to`] to the entry in
+    /// [`Error::next`].
     pub fn kv(&self) -> Result<Kv, Error> {
         Kv::open(&self.path, &self.reading, self.progress)
     }
@@ -249,8 +250,8 @@ impl<'p> Reader<'p> {
 
     /// Returns the keys that begin with `prefix`, in order, with their values.
     ///
-    /// Unlike [`Reader::kv`], this answers even if WAL entries are lost, and reports the loss in
-    /// [`StateRead::findings`].
+    /// Like [`Reader::kv`], this fails if writes may be missing. With [`Options::accept_loss`], it
+    /// answers, and reports the loss in [`StateRead::findings`].
     #[inline]
     pub fn keys(&self, prefix: impl AsRef<[u8]>) -> Result<Answered<Vec<keys::KeyValue>>, Error> {
         let which = keys::Which::Prefix(prefix.as_ref().to_vec());

@@ -99,8 +99,11 @@ pub fn serve(
         .at_revision(options.revision)
         .with_needed_content(needed_content)
         .with_adjacent_wal();
-    let check_and_index =
-        |input: &Input| input.check_checksum_during(&reading, progress, || index(input));
+    let check_and_index = |input: &Input| {
+        let indexed = input.check_checksum_during(&reading, progress, || index(input));
+        input.look_for_lost_revisions();
+        indexed
+    };
     let (input, indexed) = require_enough_memory(|| {
         member::with(path, &reading, progress, check_and_index)
             .map_err(|error| explain_open_error(path, error))
@@ -117,6 +120,7 @@ pub fn serve(
     input.refuse_checksum_damage()?;
 
     let Answered { committed, state, .. } = Answered::of(&input, &reading, ());
+    input.require_acceptable(&state, &reading)?;
     let served = Served::new(input.into_opened(), versions, visible_revision, latest_revision);
     let served = served.map_err(|error| Error::new(error).at(path))?;
     if options.save.is_some() && served.is_past() {

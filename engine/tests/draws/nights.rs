@@ -61,6 +61,7 @@ enum Grade {
 #[ignore = "slow: runs in the gate"]
 fn ordinary_nights_of_kubernetes_exit_with_0_and_the_right_state() {
     let mut options = Options::default();
+    options.reading.accept_loss = true;
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);
     let tally = Mutex::new(BTreeMap::<(Grade, With), usize>::new());
     each_seed((300, 1000), &|seed| {

@@ -28,7 +28,9 @@ fn copies_from_before_a_difference_do_not_vote() {
     let mut paths = vec![damaged_dir.write(dir.path()), Drawn::sound(backup).write(dir.path())];
     paths.extend(old_dirs.map(|input| Drawn::sound(input).write(dir.path())));
 
-    let outcome = Outcome(recover::find(&paths, &Options::default(), &Silent, &PlainWords));
+    let mut options = Options::default();
+    options.reading.accept_loss = true;
+    let outcome = Outcome(recover::find(&paths, &options, &Silent, &PlainWords));
 
     let newest_state = &life.moments[backup.moment].state;
     assert!(outcome.state().as_ref() == Ok(newest_state), "{}", outcome.words());

@@ -28,6 +28,7 @@ use crate::harness::{
 #[ignore = "slow: runs in the gate"]
 fn a_log_continues_a_compressed_backup_without_unpacking_it() {
     let mut options = Options::default();
+    options.reading.accept_loss = true;
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);
     options.only_data_dirs = true;
     let (lives, continued) = (Life::small(), AtomicUsize::new(0));

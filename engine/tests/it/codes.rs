@@ -75,6 +75,8 @@ fn document() -> String {
          - `damage`: data is wrong or missing, or etcd would refuse the files.\n\
          - `warning`: the data can be used, but something needs your attention.\n\
          - `note`: something is worth knowing.\n\n\
+         Its consequence says what it means for the data that is read. A command does not exit with 0 while a finding may affect\n\
+         its result, unless the other files prove that nothing is lost.\n\n\
          This page is generated from `src/base/finding/catalogue.rs`.\n",
     );
     for area in Area::ALL {
@@ -92,9 +94,10 @@ fn document() -> String {
                 entry.severities.iter().map(ToString::to_string).collect();
             let _ = write!(
                 text,
-                "\n### {code}\n\n{} Severity: {}.\n\n{}\n\n**What to do:** {}\n",
+                "\n### {code}\n\n{} Severity: {}. Consequence: {}.\n\n{}\n\n**What to do:** {}\n",
                 entry.summary,
                 severities.join(" or "),
+                entry.describe_consequences(),
                 entry.meaning,
                 entry.advice
             );

@@ -83,6 +83,7 @@ fn read(path: &Path, which: Which) -> Result<Vec<KeyValue>, Error> {
 fn read_at(path: &Path, which: Which, revision: i64) -> Result<Vec<KeyValue>, Error> {
     let mut options = keys::Options::default();
     (options.which, options.revision) = (which, revision);
+
     Ok(keys::keys(path, &options, &Silent, |kv| kv, |_| Vec::new())?.answer.sink)
 }
 
@@ -253,8 +254,12 @@ fn an_earlier_revision_has_values_of_any_length() {
 fn a_damaged_tree_with_right_checksums_never_gives_other_keys() {
     let pair = Pair::new(60, (5, 400));
     let (facts, plain) = (pair.facts(), fs::read(&pair.plain).unwrap());
+    let mut options = keys::Options::default();
+    // The changed plain file has a wrong checksum.
+    (options.revision, options.reading.accept_loss) = (100, true);
     let read = |bytes: &[u8]| {
-        read_at(&pair.file(bytes), Which::default(), 100).map_err(|error| error.kind())
+        let found = keys::keys(&pair.file(bytes), &options, &Silent, |kv| kv, |_| Vec::new());
+        found.map(|it| it.answer.sink).map_err(|error| error.kind())
     };
     // The header and the first elements of each page.
     for at in (0..plain.len()).filter(|at| at % 4096 < 48).step_by(amount(5, 1)) {

@@ -203,7 +203,12 @@ fn random_damage_loses_only_what_was_damaged_and_is_reported() {
             |range: &Range<usize>| log.get(range.clone()) == member.log.get(range.clone());
         // A flipped bit outside the data leaves a record that can be proven. A few zeros may leave one.
         let whole = |place: &Place| is_same(&place.whole) || what == "bit" && is_same(&place.data);
-        let (least, committed) = proven(&member.places, *db, &whole);
+        let (_, committed) = proven(&member.places, *db, &whole);
+        // The first record after the damage is only proven if the checksum before it has survived.
+        let first_after = member.places.iter().find(|place| place.whole.start >= range.end);
+        let is_checked =
+            |place: &Place| what == "bit" || first_after.is_none_or(|it| it.whole != place.whole);
+        let (least, _) = proven(&member.places, *db, &|place| whole(place) && is_checked(place));
         let (most, _) = proven(&member.places, *db, &|place| is_same(&place.data));
         let (verdict, said, revision) = judged(dir.path());
         let hit = member.places.iter().find(|place| place.whole.end > range.start).unwrap();

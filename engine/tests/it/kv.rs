@@ -11,7 +11,7 @@ use std::{
 
 use etcdsnap_engine::{
     ErrorKind, Events, Hint, KeyValue, KeyValues, Kv, Reader,
-    finding::Code,
+    finding::{Code, Integrity},
     jobs::{self, history, keys, restore, save},
     member::{Moment, Options},
     progress::{Progress, Silent},
@@ -32,6 +32,10 @@ fn open_with(path: &Path, choose: impl FnOnce(&mut Options)) -> Reader<'static> 
     let mut options = Options::default();
     choose(&mut options);
     Reader::open_with(path, &options, &Silent).unwrap()
+}
+
+fn accepting_loss(path: &Path) -> Reader<'static> {
+    open_with(path, |options| options.accept_loss = true)
 }
 
 fn plain_and_compressed(dir: &Path) -> [PathBuf; 2] {
@@ -56,7 +60,8 @@ fn a_snapshot_with_a_wrong_checksum_is_refused_unless_the_check_is_skipped() {
     let reader = Reader::open(&path).unwrap();
     let error = reader.kv().unwrap_err();
     assert_eq!((error.kind(), error.next()), (ErrorKind::Damage, Some(Hint::SkipHashCheck)));
-    assert_eq!(finding_codes(&reader), [Code::Digest]);
+    assert_eq!(reader.keys("").unwrap_err().next(), Some(Hint::SkipHashCheck));
+    assert_eq!(finding_codes(&accepting_loss(&path)), [Code::Digest]);
 
     let unchecked = open_with(&path, |options| options.skip_hash_check = true);
     assert_eq!(all_items(&unchecked.kv().unwrap()), items);
@@ -119,22 +124,29 @@ fn later_queries_of_a_reader_scan_nothing() {
 }
 
 #[test]
-fn lost_wal_entries_are_a_finding_of_keys_and_an_error_of_kv() {
+fn lost_wal_entries_are_an_error_unless_the_caller_accepts_them() {
     let dir = case("wal-damage-not-in-findings");
     let intact = Reader::open(dir.path().join("intact")).unwrap();
     assert_eq!(intact.kv().unwrap().get("/cfg/k25").unwrap().unwrap().value, b"value-25");
     assert_eq!(finding_codes(&intact), []);
 
-    let damaged = Reader::open(dir.path().join("damaged")).unwrap();
+    let damaged = accepting_loss(&dir.path().join("damaged"));
     let listed = damaged.keys("").unwrap();
+    assert_eq!(listed.state.integrity(), Integrity::Incomplete);
     assert_eq!(listed.answer.len(), 10);
     assert!(listed.state.findings()[0].message.contains("entries 16 to 25"));
     let json = serde_json::json!(damaged.leases().unwrap());
     assert_eq!(json["inputFindings"][0]["code"], "wal-damaged");
 
-    let error = damaged.kv().unwrap_err();
-    assert_eq!((error.kind(), error.next()), (ErrorKind::Damage, Some(Hint::GoOnTo(15))));
-    assert!(!error.to_string().contains("written"), "{error}");
+    assert!(damaged.kv().unwrap().get("/cfg/k25").is_err());
+
+    let damaged = Reader::open(dir.path().join("damaged")).unwrap();
+    for error in
+        [damaged.kv().unwrap_err(), damaged.keys("").unwrap_err(), damaged.leases().unwrap_err()]
+    {
+        assert_eq!((error.kind(), error.next()), (ErrorKind::Damage, Some(Hint::GoOnTo(15))));
+        assert!(!error.to_string().contains("written"), "{error}");
+    }
 }
 
 #[test]
@@ -217,7 +229,8 @@ fn a_truncated_wal_is_refused() {
 
     let reader = Reader::open(&member).unwrap();
 
-    assert_eq!(finding_codes(&reader), [Code::TornWal]);
+    assert_eq!(finding_codes(&accepting_loss(&member)), [Code::TornWal]);
+    assert_eq!(reader.keys("").unwrap_err().next(), Some(Hint::GoOnTo(15)));
     assert_eq!(reader.kv().unwrap_err().next(), Some(Hint::GoOnTo(15)));
 }
 

@@ -1,6 +1,7 @@
 //! Integration tests of the engine.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
+mod acceptance;
 mod bombs;
 mod broken;
 mod buckets;

@@ -64,8 +64,10 @@ pub fn unpack(name: &str) -> tempfile::TempDir {
 
 /// Unpacks `name` from `testdata/cases` into a new directory.
 pub fn case(name: &str) -> tempfile::TempDir {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join(format!("../testdata/cases/{name}/{name}.tar.zst"));
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/cases").join(name);
+    let paths =
+        [format!("{name}.tar.zst"), "input.tar.zst".to_owned()].map(|file| folder.join(file));
+    let path = paths.into_iter().find(|path| path.exists()).unwrap();
     let dir = tempfile::tempdir().unwrap();
     holes::unpack(&path, dir.path()).unwrap();
     dir

@@ -31,6 +31,7 @@ fn codes(error: &Error) -> Vec<Code> {
         Cause::Snapshot(snapshot::Error::Damaged { findings }) => {
             findings.iter().map(|finding| finding.code).collect()
         }
+        Cause::Loss(finding) => vec![finding.code],
         _ => Vec::new(),
     }
 }
@@ -57,6 +58,8 @@ fn an_emptied_leaf_and_a_torn_newest_meta_page_are_refused() {
     assert_eq!(items.len(), 45);
     let mut salvage = Options::default();
     salvage.salvage = true;
+    let mut accepting = Options::default();
+    accepting.accept_loss = true;
 
     for (name, code, left) in [("leaf.db", Code::RevisionGap, 37), ("meta.db", Code::TornMeta, 40)]
     {
@@ -65,7 +68,8 @@ fn an_emptied_leaf_and_a_torn_newest_meta_page_are_refused() {
         let error = reader.kv().unwrap_err();
         assert_eq!((error.kind(), codes(&error)), (ErrorKind::Damage, vec![code]));
 
-        let listed = reader.keys("").unwrap();
+        assert_eq!(codes(&reader.keys("").unwrap_err()), [code]);
+        let listed = Reader::open_with(&path, &accepting, &Silent).unwrap().keys("").unwrap();
         assert_eq!(listed.answer.len(), left);
         assert_eq!(Vec::from_iter(listed.state.findings().iter().map(|it| it.code)), [code]);
 
@@ -206,4 +210,56 @@ fn a_torn_meta_page_of_a_snapshot_loses_nothing() {
         let kv = open_bytes(&path, &bytes).unwrap().kv();
         assert_eq!(kv.map(|kv| kv.revision()).ok(), Some(23), "{offset}");
     }
+}
+
+/// A leaf that has missed its last writes is valid, and the consistent index is still current.
+#[test]
+fn a_member_whose_last_leaf_is_stale_is_refused() {
+    const ELEMENT: usize = 16;
+    let dir = unpack("clean-36");
+    let (data, path) = (dir.path().join("data"), dir.path().join("data/member/snap/db"));
+    let mut bytes = fs::read(&path).unwrap();
+    let revision = Reader::open(&data).unwrap().kv().unwrap().revision();
+
+    // Keep only the first element, and move its key and value to where they then belong.
+    let leaf = leaf_offsets(&bytes).pop().unwrap();
+    let element = leaf + HEADER;
+    let field = |index: usize| {
+        u32::from_le_bytes(bytes[element + 4 * index..][..4].try_into().unwrap()) as usize
+    };
+    let (start, length) = (element + field(1), field(2) + field(3));
+    bytes.copy_within(start..start + length, element + ELEMENT);
+    bytes[element + 4..element + 8].copy_from_slice(&(ELEMENT as u32).to_le_bytes());
+    bytes[leaf + COUNT_IN_HEADER..][..2].copy_from_slice(&1_u16.to_le_bytes());
+    fs::write(&path, bytes).unwrap();
+
+    let mut db_alone = Options::default();
+    db_alone.no_wal = true;
+    let stale = Reader::open_with(&data, &db_alone, &Silent).unwrap().kv().unwrap();
+    assert!(stale.revision() + 2 <= revision);
+
+    let reader = Reader::open(&data).unwrap();
+    for error in [reader.keys("").unwrap_err(), reader.kv().unwrap_err()] {
+        assert_eq!((error.kind(), codes(&error)), (ErrorKind::Damage, vec![Code::WriteNotInDb]));
+    }
+}
+
+#[test]
+fn a_db_with_an_outdated_meta_page_is_refused() {
+    let dir = case("kv-absent-after-damage");
+    let mut bytes = fs::read(dir.path().join("intact.db")).unwrap();
+    let newest = db(&bytes).meta().slot as usize * PAGE + HEADER;
+
+    // The page is valid, but four commits old, so bbolt uses the other one.
+    let (txid, checksum) = (newest + META - 16, newest + META - 8);
+    let outdated = u64::from_le_bytes(bytes[txid..checksum].try_into().unwrap()) - 4;
+    bytes[txid..checksum].copy_from_slice(&outdated.to_le_bytes());
+    let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    let hash = bytes[newest..checksum].iter().fold(0xcbf2_9ce4_8422_2325, fnv);
+    bytes[checksum..checksum + 8].copy_from_slice(&hash.to_le_bytes());
+
+    let reader = open_bytes(&dir.path().join("outdated.db"), &bytes).unwrap();
+    let error = reader.keys("").unwrap_err();
+    assert!(codes(&error) == [Code::TornMeta] && error.to_string().contains("outdated"), "{error}");
+    assert!(!reader.verify().unwrap().answer.sound);
 }

@@ -74,7 +74,8 @@ fn a_crashed_member_survives_an_upload_and_a_download_in_each_format() {
 #[test]
 fn two_packed_members_that_are_opened_with_the_same_options_stay_apart() {
     let dir = case("wal-damage-not-in-findings");
-    let options = Options::default();
+    let mut options = Options::default();
+    options.accept_loss = true;
 
     let readers = ["intact", "damaged"].map(|name| {
         let mut tar = tar::Builder::new(Vec::new());

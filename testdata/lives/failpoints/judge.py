@@ -5,7 +5,8 @@
   `log --past` or `history --past` differs from the watch, and is not marked as assumed,
   as unknown or, in a cluster, as uncommitted. A change is neither listed nor in a gap.
 - false alarm: etcd restarted and lost nothing, but `doctor`, `verify` or `recover` does
-  not exit with 0, claims a loss, or gives a warning that does not apply.
+  not exit with 0, claims a loss, or gives a warning that does not apply. `recover` must
+  exit with 1 instead if it says that one member of several is no quorum.
 - explained alarm: the files justify the alarm (see `Judge.alarm`), or the exit code is 0
   and a warning only names an operation that the crash has interrupted.
 - exception: a part of the comparison was impossible, for example because the point was
@@ -148,6 +149,10 @@ class Judge:
             true = true | {"verdict empty"}
         said = {k: v for k, v in worries(answer).items() if k not in true}
         causes = set(said) - {"verdict recoverable"}
+        omissions = (answer.get("recovery") or {}).get("omissions", [])
+        lacks_quorum = "no-majority" in true and command == "recover"
+        if lacks_quorum and [it["code"] for it in omissions] == ["no-majority"]:
+            self.code = 0 if self.code == 1 else -1
         if self.code == 0 and causes and causes <= UNFINISHED:
             self.fault(EXPLAINED, "a warning names an unfinished operation", said)
         elif self.crash.is_lossless and (self.code or said):

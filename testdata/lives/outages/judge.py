@@ -12,8 +12,10 @@ compares the keys, versions and leases of each resulting db with the clients' re
 - false alarm: an ordinary night (see `Truth.is_ordinary`) raises an alarm.
 - dead end: no suggested command recovers the data after such a night.
 
-The first two do not apply after a step with the JSON field `warnsOfLoss`. A loss that
-no input shows is counted as "unseen", and one that the manual admits as "limit".
+If `recover` exits with 1 only because its data dirs are no quorum, that counts as exit
+code 0. The first two do not apply after a step with the JSON field `warnsOfLoss`. A
+loss that no input shows is counted as "unseen", and one that the manual admits as
+"limit".
 """
 
 import shlex

@@ -65,7 +65,20 @@ class Answer:
 
     def is_calm(self) -> bool:
         """Exit 1 of `doctor` only says that an input is damaged."""
-        return self.code == 0 or self.json.get("verdict") in ("healthy", "recoverable")
+        is_recoverable = self.json.get("verdict") in ("healthy", "recoverable")
+        return self.code == 0 or is_recoverable or self.only_lacks_members()
+
+    def only_lacks_members(self) -> bool:
+        """Whether `recover` claims every write of its inputs, which are no quorum."""
+        recovery = self.json.get("recovery") or {}
+        omissions = [it["code"] for it in recovery.get("omissions", [])]
+        statuses = {it["status"] for it in recovery.get("ledger", [])}
+        return (
+            "verdict" not in self.json
+            and omissions == ["no-majority"]
+            and not (recovery["holes"] or recovery["unsettled"])
+            and statuses.isdisjoint({"left-out", "unknown"})
+        )
 
 
 class Typist:

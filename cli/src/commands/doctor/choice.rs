@@ -57,7 +57,7 @@ fn describe_losses(recovery: &Recovery) -> String {
         || recovery.ledger.iter().any(|line| line.status == LedgerStatus::Unknown);
     if losses.is_empty() {
         let later_writes = format!("any writes after revision {}", recovery.revision);
-        return if recovery.is_whole() {
+        return if recovery.is_whole() && !has_unknown_losses {
             later_writes
         } else {
             format!("unknown, but at least {later_writes}")

@@ -54,7 +54,7 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
         use_steps_for_copies(&mut diagnosis, context);
     }
 
-    let exit = if diagnosis.sound { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(diagnosis.sound);
     let kube_check_hint =
         kube_check_hint(context, &diagnosis, &options).filter(|_| diagnosis.sound);
     render(context.global.format, &diagnosis, exit, kube_check_hint)

@@ -25,6 +25,7 @@ use crate::{
 struct Explanation {
     code: Code,
     severities: Vec<String>,
+    consequence: String,
     about: &'static str,
     summary: &'static str,
     meaning: &'static str,
@@ -38,6 +39,7 @@ impl Explanation {
         Self {
             code,
             severities: entry.severities.iter().map(ToString::to_string).collect(),
+            consequence: entry.describe_consequences(),
             about: entry.area.title(),
             summary: entry.summary,
             meaning: entry.meaning,
@@ -89,6 +91,7 @@ fn explain_code(format: Format, explanation: &Explanation) -> Result<String> {
         Format::Fields => output::fields(&[
             ("Code", explanation.code.to_string()),
             ("Severity", severities),
+            ("Consequence", explanation.consequence.clone()),
             ("About", explanation.about.to_owned()),
             ("Summary", explanation.summary.to_owned()),
             ("Meaning", explanation.meaning.to_owned()),
@@ -102,6 +105,7 @@ fn explain_code(format: Format, explanation: &Explanation) -> Result<String> {
                 worst.map_or(Tone::Plain, Tone::from),
                 explanation.summary,
             ) + &wrapped("severity: ", &severities)
+                + &wrapped("consequence: ", &explanation.consequence)
                 + &cause_and_advice(explanation.meaning, explanation.advice, &explanation.commands)
         }
     })

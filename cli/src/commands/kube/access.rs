@@ -128,7 +128,7 @@ fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) -> Exit 
             escape(role)
         ));
     }
-    if allowed.closed.is_empty() { Exit::Success } else { Exit::Damage }
+    Exit::success_if(allowed.closed.is_empty())
 }
 
 fn subject(grant: &Grant) -> String {

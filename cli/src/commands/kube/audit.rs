@@ -60,6 +60,6 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
         past::say_compaction(context, &state, found.events.head.compact_revision, args.past);
     }
 
-    let exit = if found.unreadable.is_empty() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(found.unreadable.is_empty());
     Ok(Answer::long(found.events.sink.finish("", false)?, exit))
 }

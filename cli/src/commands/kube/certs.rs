@@ -58,7 +58,7 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
             "warning: {unread} not read, so an expiring certificate may be missing from this list{flag}"
         ));
     }
-    let exit = if found.is_valid() && !fails { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(found.is_valid() && !fails);
     Ok(Answer::new(text, exit))
 }
 

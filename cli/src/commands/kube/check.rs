@@ -62,7 +62,7 @@ pub fn run(context: &Context, args: &Survey) -> Result<Answer> {
 
     let has_checked_all = found.closed.is_empty() && answered.state.kube.strays == 0;
     let is_sound = has_checked_all && flaws.broken.is_empty();
-    Ok(Answer::new(text, if is_sound { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::new(text, Exit::success_if(is_sound)))
 }
 
 /// Warns about the flawed objects that another command has found, and suggests `kube check` if any

@@ -214,7 +214,7 @@ fn report_omissions(context: &Context, args: &kube::Deleted, summary: &Summary) 
         || summary.terminations.iter().any(restoring::may_lack_objects);
     let is_partial = args.clean && lacks_objects;
     let is_complete = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
-    if is_complete { Exit::Success } else { Exit::Damage }
+    Exit::success_if(is_complete)
 }
 
 /// Returns the warning that a namespace has no deleted objects. If the user named no object, the

@@ -70,7 +70,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         ),
         _ => String::new(),
     };
-    let exit = if counts.is_empty() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(counts.is_empty());
     Ok(Answer::long(found.objects.sink.finish(&tail, true)?, exit))
 }
 

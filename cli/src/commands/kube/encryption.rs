@@ -28,7 +28,7 @@ pub fn run(context: &Context, args: &kube::Survey) -> Result<Answer> {
         Format::Fields => storage.iter().map(|group| fields(group) + "\n").collect(),
         Format::Json => output::json(&answered)?,
     };
-    let exit = if answered.answer.is_current() { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(answered.answer.is_current());
     Ok(Answer::new(text, exit))
 }
 

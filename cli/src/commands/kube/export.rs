@@ -32,7 +32,7 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
         answered.answer.restoring.iter().any(|notes| notes.terminating_since.is_some());
     // A stray object, whose key is not in the API server's format, may belong to any namespace.
     let is_complete = !is_terminating && unreadable.is_empty() && answered.state.kube.strays == 0;
-    let exit = if is_complete { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(is_complete);
     if objects::format(context, args.form) == Format::Json {
         return Ok(Answer::new(output::json(&answered)?, exit));
     }

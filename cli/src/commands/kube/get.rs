@@ -93,7 +93,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         objects::no_match(context, &args.input, &options.objects, &answered.state)
             .suggest_objects(&args.asked, options.namespace.as_deref());
     }
-    Ok(Answer::long(result.text.spool, if is_complete { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::long(result.text.spool, Exit::success_if(is_complete)))
 }
 
 /// The text output. Control characters are escaped if it goes to a terminal.

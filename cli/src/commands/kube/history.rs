@@ -116,7 +116,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     fields::say_hidden_fields(context, args.shown);
 
     let is_complete = found.missing.is_empty() && found.unreadable.is_empty();
-    let exit = if is_complete { Exit::Success } else { Exit::Damage };
+    let exit = Exit::success_if(is_complete);
     Ok(Answer::long(found.versions.sink.finish(tail)?, exit))
 }
 
@@ -160,7 +160,7 @@ fn history_in_backups(
     fields::say_hidden_fields(context, args.shown);
 
     let is_complete = !has_gap && missing.is_empty() && unreadable == 0;
-    Ok(Answer::new(text, if is_complete { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::new(text, Exit::success_if(is_complete)))
 }
 
 /// Returns the lines that describe one change between backups: its revision, its clients and its

@@ -114,7 +114,7 @@ pub fn doctor(
         (Format::Simple, _) if output::is_verbose() => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),
     };
-    Ok(Answer::new(text, if *state == NodeState::Healthy { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::new(text, Exit::success_if(*state == NodeState::Healthy)))
 }
 
 impl Report<'_> {

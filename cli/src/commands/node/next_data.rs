@@ -265,7 +265,7 @@ fn stage_recovery(
         let kind = match omission.code {
             // The plan reports the v2 data of any input.
             Code::V2Data => return None,
-            Code::WalMissing | Code::WalBehind => LossKind::MissingWal,
+            Code::WalMissing | Code::WalBehind | Code::NoMajority => LossKind::MissingWal,
             code => LossKind::IncompleteRecovery(code.to_string()),
         };
         Some(DataLoss { kind, text: omission.message.clone() })

@@ -37,7 +37,7 @@ pub fn render_answer(
         print_warnings_to_stderr(context, restored);
     }
 
-    let exit = if restored.is_suspect { Exit::Damage } else { Exit::Success };
+    let exit = Exit::from(restored.state.integrity());
     let fields_per_member = restored.restored.iter().map(|member| member_fields(restored, member));
     let text = match context.global.format {
         Format::Json => output::json(json_body)?,
@@ -86,16 +86,13 @@ pub fn summarize_restore(
     Summary { verdict, facts, next_steps, elapsed, ..Summary::default() }
 }
 
-/// Returns the findings that were not printed on stderr with the notes about the input. A torn WAL
-/// or a missing segment gets at most a note there, so those findings are always included.
+/// Returns the findings that were not printed on stderr with the notes about the input.
 fn unreported_findings(restored: &Restored) -> impl Iterator<Item = &Finding> {
     let input_findings = restored.state.findings();
-
-    restored.findings.iter().filter(move |finding| {
-        let was_at_most_noted = matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
-        let was_reported = input_findings.contains(finding) && !was_at_most_noted;
-        !was_reported
-    })
+    restored
+        .findings
+        .iter()
+        .filter(move |finding| !input_findings.iter().any(|it| it.message == finding.message))
 }
 
 /// If `error` refuses keys whose lease does not exist, lists those keys on stderr, because the user

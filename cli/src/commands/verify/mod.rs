@@ -202,7 +202,7 @@ fn report_verified_input(
         context.warn(&format!("{}: only the db file was verified, not its WAL", path.display()));
     }
 
-    let exit = if verified.answer.sound { Exit::Success } else { Exit::Damage };
+    let exit = Exit::from(verified.answer.integrity());
     InputReport { verified, backup_series: None, exit, read_error: None }
 }
 

@@ -111,8 +111,12 @@ pub fn render_verdict(result: &Answered<Verified>) -> String {
     let verified = &result.answer;
     let path = escape(&verified.path.display().to_string());
     if !verified.sound {
-        let verdict = coloured("DAMAGED", Tone::Bad);
-        return output::wrapped("", &format!("{path}: {verdict}: {}", summarize_damage(result)));
+        let verdict = coloured(title(verified), Tone::Bad);
+        let summary = match has_damage(verified) {
+            true => summarize_damage(result),
+            false => "the WAL may have lost its end".to_owned(),
+        };
+        return output::wrapped("", &format!("{path}: {verdict}: {summary}"));
     }
 
     let checks_with_warning =
@@ -200,6 +204,19 @@ pub fn is_data_dir(verified: &Verified) -> bool {
 
 fn status_of_check(verified: &Verified, name: &str) -> Option<CheckStatus> {
     verified.checks.iter().find(|check| check.name == name).map(|check| verified.status(check))
+}
+
+/// Returns the verdict on one input.
+pub fn title(verified: &Verified) -> &'static str {
+    match verified.sound {
+        true => "OK",
+        false if has_damage(verified) => "DAMAGED",
+        false => "POSSIBLY INCOMPLETE",
+    }
+}
+
+fn has_damage(verified: &Verified) -> bool {
+    verified.findings.iter().any(|finding| finding.severity == Severity::Damage)
 }
 
 fn failed_check_names(verified: &Verified) -> Vec<&'static str> {

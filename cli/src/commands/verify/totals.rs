@@ -24,7 +24,7 @@ pub(super) fn judge(given: &[PathBuf], reports: &[InputReport], exit: Exit) -> J
         }
         [only] if only.exit == exit => {
             let verified = &only.verified.answer;
-            let title = if verified.sound { "OK" } else { "DAMAGED" }.to_owned();
+            let title = text::title(verified).to_owned();
             Judgement {
                 verdict: Verdict { title, line: text::render_verdict(&only.verified) },
                 causes: text::render_details(verified),

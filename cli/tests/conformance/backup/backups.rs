@@ -183,7 +183,6 @@ fn told_apart(dir: &Path) -> Result<()> {
         ("changed.age --identity key", 1, "tampered"),
         ("cut.age --identity key", 1, "truncated"),
         ("inner.age --identity key", 1, "chunk-damaged"),
-        ("cut.gz", 1, "archive-cut"),
         ("cut.zip", 1, "truncated"),
     ] {
         for command in ["verify", "status", "doctor", "restore --skip-hash-check --data-dir r"] {
@@ -191,6 +190,11 @@ fn told_apart(dir: &Path) -> Result<()> {
         }
     }
     ensure!(!dir.join("r").exists(), "a damaged backup was restored");
+    // Only the end of the gzip trailer is missing, and the snapshot matches its own checksum.
+    for command in ["verify", "status", "doctor", "restore --data-dir whole"] {
+        desk.expect(&format!("etcdsnap {command} cut.gz"), 1, &["archive-cut"])?;
+    }
+    ensure!(desk.ok("etcdsnap keys whole")? == desk.ok("etcdsnap keys s.db")?);
     salvaged(&desk)?;
     desk.expect("etcdsnap convert table.zst back.db", 1, &["seek table"])?;
     desk.ok("cmp back.db big.db")?;

@@ -4,6 +4,8 @@ pub mod advised;
 pub mod alarms;
 pub mod chronicle;
 pub mod complaints;
+pub mod completeness;
+pub mod damage;
 pub mod dead_clusters;
 pub mod diverged;
 pub mod failpoints;
@@ -53,5 +55,7 @@ pub fn trials(suite: &mut Suite) {
     wiped::trials(suite);
     permissions::trials(suite);
     statements::trials(suite);
+    completeness::trials(suite);
+    damage::trials(suite);
     failpoints::trials(suite);
 }

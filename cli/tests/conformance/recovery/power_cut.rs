@@ -304,7 +304,9 @@ fn recovered(
             .check(floor, &served(&member.gateway())?)
             .with_context(|| format!("{} serves, after {}", member.spec.name, said()))?;
     }
-    if intact.len() == given.len() && !may_be_damage {
+    // A segment that is shorter than etcd allocates it looks like an incomplete copy.
+    let is_shortened = advice.ran.stdout_text().contains("If this is an incomplete copy");
+    if intact.len() == given.len() && !may_be_damage && !is_shortened {
         ensure!(advice.ran.code == Some(0), "what a power cut leaves is no damage: {}", said());
     }
     Ok(())

@@ -225,11 +225,13 @@ impl Desk {
         let ran = self.output(line)?;
         // A record that is damaged at the end of a log may have been a write. The caller's ledger judges what is served.
         let names_loss = ran.stdout.starts_with(b"RECOVERED WITH LOSS");
-        let lacks_end_of_wal = ran.stdout.starts_with(b"RECOVERED WITH POSSIBLE DATA LOSS")
-            && ["[wal-behind]", "[torn-wal]"].iter().any(|code| ran.stdout_text().contains(code));
+        let may_lack_last_writes = ran.stdout.starts_with(b"RECOVERED WITH POSSIBLE DATA LOSS")
+            && ["[wal-behind]", "[torn-wal]", "[no-majority]"]
+                .iter()
+                .any(|code| ran.stdout_text().contains(code));
         // Advice may ask for the snapshot of a corrupt or diverged member, as evidence.
         let is_suspect = ran.stderr_text().contains("does not count as a backup and nothing");
-        let expected = names_loss || lacks_end_of_wal || is_suspect;
+        let expected = names_loss || may_lack_last_writes || is_suspect;
         ensure!(ran.code == Some(i32::from(expected)), "{ran}");
         Ok(())
     }

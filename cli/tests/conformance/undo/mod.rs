@@ -6,6 +6,7 @@ mod deletion_runs;
 mod drill;
 mod dumps;
 mod failures;
+mod gaps;
 mod lives;
 mod mounts;
 mod namespace;
@@ -50,6 +51,7 @@ pub fn trials(suite: &mut Suite) {
     dumps::trials(suite);
     namespace::trials(suite);
     periods::trials(suite);
+    gaps::trials(suite);
 }
 
 /// Starts a member on `data`. `$E` is its flag `--endpoints`.

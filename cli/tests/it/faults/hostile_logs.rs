@@ -18,11 +18,19 @@ fn entries(data: &Path, flags: &[&str]) -> Vec<Value> {
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
+/// Returns the data dir of a fuzzer's case, after giving its WAL the size that etcd allocates.
+fn with_whole_segment(dir: &Path) -> std::path::PathBuf {
+    let data = dir.join("data-dir");
+    let segment = data.join("member/wal/0000000000000000-0000000000000000.wal");
+    std::fs::File::options().write(true).open(segment).unwrap().set_len(64_000_000).unwrap();
+    data
+}
+
 /// 1,200 changes of one password in clear text. Hashing each of them took minutes.
 #[test]
 fn a_password_that_changes_often_is_hashed_once() {
     let dir = case("fuzz-bcrypt-time");
-    let data = dir.path().join("data-dir");
+    let data = with_whole_segment(dir.path());
     // One hash takes 50 ms of CPU time.
     let script = r#"ulimit -t 20; exec "$0" auth "$1" -w json"#;
     let ran = guarded_command("sh").args(["-ec", script, ETCDSNAP, text(&data)]).output().unwrap();
@@ -35,7 +43,7 @@ fn a_password_that_changes_often_is_hashed_once() {
 #[test]
 fn a_deeply_nested_transaction_is_applied_and_shown() {
     let dir = case("fuzz-nested-txn");
-    let data = dir.path().join("data-dir");
+    let data = with_whole_segment(dir.path());
     let info = json(&["info", text(&data), "-w", "json"]);
     assert_eq!(info["revision"], 2, "{info}");
     let shown = entries(&data, &[]);

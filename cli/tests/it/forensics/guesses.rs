@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::damaged_member::zero_page;
 use crate::{
     inspect::facts::{case, unpack},
-    recovery::recover::{run, said, shown},
+    recovery::recover::{TOO_FEW_MEMBERS, run, said, shown},
 };
 
 fn rows(dir: &Path, line: &str) -> Vec<Value> {
@@ -116,7 +116,7 @@ fn a_db_from_the_leader_counts_as_an_input() {
     let dir = case("received-db-called-loss");
     let dir = dir.path();
     assert_eq!(said(dir, "doctor data", 0)["recovery"]["revision"], 888);
-    assert_eq!(said(dir, "recover data --output out.db", 0)["revision"], 888);
+    assert_eq!(said(dir, "recover data --output out.db", TOO_FEW_MEMBERS)["revision"], 888);
 
     let received = dir.join("data/member/snap/00000000000004d8.snap.db");
     let beginning = &fs::read(&received).unwrap()[..200_000];

@@ -48,7 +48,9 @@ fn the_wal_replaces_a_lost_newer_meta_or_a_warning_appears() {
     assert_eq!(json(&["hashkv", text(&saved), "-w", "json", "-q"]), whole);
     // Without a log, only the data of that commit that is still in the file can be saved.
     let alone = dir.path().join("alone.db");
-    let (code, said) = salvage(&db, &alone);
+    let copy = dir.path().join("copy");
+    fs::copy(&db, &copy).unwrap();
+    let (code, said) = salvage(&copy, &alone);
     assert_eq!((code, &said["whole"]), (Some(1), &Value::Bool(false)), "{said}");
     assert!(said["records"]["found"].as_u64().unwrap() > 50, "{said}");
     assert!(said["keys"]["doubtful"].as_u64().unwrap() > 0, "{said}");
@@ -70,7 +72,9 @@ fn another_members_wal_does_not_replace_a_lost_meta() {
     bytes[..4096].fill(0);
     fs::write(&db, &bytes).unwrap();
     let [alone, saved] = ["alone.db", "saved.db"].map(|name| dir.path().join(name));
-    salvage(&db, &alone);
+    let copy = dir.path().join("copy");
+    fs::copy(&db, &copy).unwrap();
+    salvage(&copy, &alone);
     let wal = other.path().join("data/member/wal");
     let args = ["salvage", text(&data), "--source-wal-dir", text(&wal), "--output", text(&saved)];
     let ran = etcdsnap(&[&args[..], &["-w", "json", "-q"]].concat());
@@ -239,10 +243,24 @@ fn flags_that_do_not_apply_to_a_db_are_refused() {
 }
 
 #[test]
+fn the_db_of_a_member_is_salvaged_with_the_wal_beside_it() {
+    let dir = unpack("crashed-36");
+    let data = dir.path().join("data");
+    let [of_dir, of_db] =
+        [(data.clone(), "dir.db"), (data.join("member/snap/db"), "db.db")].map(|(input, name)| {
+            let (code, said) = salvage(&input, &dir.path().join(name));
+            (code, said["revision"].clone(), said["wal"].clone())
+        });
+    assert!(of_db.2["entriesReplayed"].as_u64() > Some(0));
+    assert_eq!(of_db, of_dir);
+}
+
+#[test]
 fn a_wal_dir_without_a_member_is_refused() {
     let dir = unpack("crashed-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("out.db"));
-    let (db, wal) = (data.join("member/snap/db"), data.join("member/wal"));
+    let (db, wal) = (dir.path().join("copy"), data.join("member/wal"));
+    fs::copy(data.join("member/snap/db"), &db).unwrap();
     for flags in [["--source-wal-dir", text(&wal)], ["--commit", "known"]] {
         let ran = etcdsnap(&[&["salvage", text(&db), "--output", text(&out)], &flags[..]].concat());
         assert_eq!(ran.status.code(), Some(2), "{flags:?}");
@@ -301,7 +319,8 @@ fn intact_pages_are_not_whole_if_the_wal_shows_a_loss() {
         for (input, output) in [(member, "saved.db"), ("packed.tar", "unpacked.db")] {
             let told = shown(dir.path(), &format!("salvage {input} --output {output}"), 1);
             assert!(
-                told.contains("damage: ") && !told.contains("nothing is lost"),
+                (told.contains("damage: ") || told.contains("[torn-wal]"))
+                    && !told.contains("nothing is lost"),
                 "{name}, {input}: {told}"
             );
         }

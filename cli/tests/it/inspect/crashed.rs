@@ -146,11 +146,11 @@ fn doctor_describes_damage_to_the_log() {
             let file = OpenOptions::new().write(true).open(&path).unwrap();
             file.set_len(entry["offset"].as_u64().unwrap()).unwrap();
         }),
-        ("recoverable", "torn-wal", "recover", |data| {
+        ("recoverable-with-loss", "torn-wal", "recover", |data| {
             let (path, last) = segment(data);
             OpenOptions::new().write(true).open(path).unwrap().set_len(last + 12).unwrap();
         }),
-        ("recoverable", "torn-wal", "recover", |data| {
+        ("recoverable-with-loss", "torn-wal", "recover", |data| {
             // A copy that ends between two records.
             let (path, last) = segment(data);
             OpenOptions::new().write(true).open(path).unwrap().set_len(last).unwrap();
@@ -165,15 +165,13 @@ fn doctor_describes_damage_to_the_log() {
         hurt(&data);
         let (exit, found) = doctor(&[&data]);
         assert_eq!(found["verdict"], verdict, "{code}: {found}");
-        // A crash can leave a short segment too, so it is no damage.
-        let is_damaged = verdict != "healthy" && code != "torn-wal";
-        assert_eq!(exit, Some(i32::from(is_damaged)), "{code}");
+        assert_eq!(exit, Some(i32::from(verdict != "healthy")), "{code}");
         assert!(codes(&found).contains(&code), "{code}: {found}");
         assert!(found["next"].to_string().contains(next), "{code}: {found}");
         // The verdict must be right: `save` only succeeds on what is not damaged, unless a flag chooses the state.
         let out = dir.path().join("out.db");
         let save = etcdsnap(&["save", "--data-dir", text(&data), text(&out), "-q"]);
-        let is_refused = is_damaged || code == "torn-wal";
+        let is_refused = verdict != "healthy";
         assert_eq!(save.status.success(), !is_refused, "{code}: {save:?}");
         if is_refused {
             assert!(!out.exists());

@@ -158,14 +158,18 @@ fn a_wal_that_was_cut_is_not_called_a_harmless_crash() {
     let segment =
         segment.filter(|path| path.extension().is_some_and(|it| it == "wal")).max().unwrap();
     fs::File::options().write(true).open(segment).unwrap().set_len(2_400_000).unwrap();
-    for line in ["restore data --data-dir new", "save data new.db"] {
+    for line in
+        ["restore data --data-dir new", "save data new.db", "keys data", "verify data", "info data"]
+    {
         let text = shown(dir.path(), line, 1);
         assert!(
             text.contains("incomplete copy") && !text.contains("by the crash; it was never"),
             "{text}"
         );
     }
-    let found = said(dir.path(), "doctor data", 0);
+    assert!(shown(dir.path(), "verify data", 1).starts_with("data: POSSIBLY INCOMPLETE"));
+    shown(dir.path(), "keys data --to 2000", 0);
+    let found = said(dir.path(), "doctor data", 1);
     assert_eq!(found["members"][0]["start"]["outcome"], "unknown");
     assert!(
         found["nextStep"].as_str().unwrap().starts_with("check that the WAL is complete"),

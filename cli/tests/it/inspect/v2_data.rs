@@ -68,14 +68,17 @@ fn save_and_restore_report_omitted_v2_keys() {
     let (data, snapshot) = (at("d"), at("s.db"));
     let said = |args: &[&str]| {
         let output = etcdsnap(args);
-        assert_eq!(output.status.code(), Some(0), "{output:?}");
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     let left = "left out: 3 keys and 1 directory from the v2 API; etcdsnap export-v2 lists them";
     assert!(said(&["save", text(&data), text(&snapshot)]).contains(left));
     assert!(said(&["save", text(&data), text(&at("t.db")), "-w", "table"]).contains(left));
     assert!(said(&["restore", text(&data), "--data-dir", text(&at("r"))]).contains(left));
-    let json = |args: &[&str]| -> Value { json(&[args, &["-w", "json", "--dry-run"]].concat()) };
+    let json = |args: &[&str]| -> Value {
+        serde_json::from_slice(&etcdsnap(&[args, &["-w", "json", "--dry-run"]].concat()).stdout)
+            .unwrap()
+    };
     assert_eq!(json(&["save", text(&data), text(&at("u.db"))])["v2Keys"], 3);
     assert_eq!(json(&["restore", text(&data), "--data-dir", text(&at("q"))])["v2Keys"], 3);
     // The restored data has no such keys, and there is no message about them.

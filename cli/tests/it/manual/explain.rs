@@ -58,8 +58,8 @@ fn findings_and_messages_have_one_layout() {
         let lines = stdout.lines().filter(|line| !line.starts_with(' '));
         Vec::from_iter(lines.map(|line| line.split(':').next().unwrap())).join(", ")
     };
-    assert_eq!(labels("page-id"), "page-id, severity, cause, what to do, commands");
-    assert_eq!(labels("compacted-end"), "compacted-end, severity, cause, what to do");
+    assert_eq!(labels("page-id"), "page-id, severity, consequence, cause, what to do, commands");
+    assert_eq!(labels("compacted-end"), "compacted-end, severity, consequence, cause, what to do");
     assert_eq!(labels("walpb: crc mismatch"), "message, cause, what to do, commands");
 }
 

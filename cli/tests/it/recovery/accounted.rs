@@ -9,7 +9,7 @@ use crate::{
     inspect::crashed::codes,
     inspect::facts::case,
     recovery::histories::append_put,
-    recovery::recover::{said, shown, values},
+    recovery::recover::{NOTHING_LEFT_OUT, TOO_FEW_MEMBERS, said, shown, values},
 };
 
 fn list(value: &Value) -> &[Value] {
@@ -126,7 +126,7 @@ fn a_repeated_value_does_not_hide_a_restored_log() {
 fn users_and_leases_are_writes() {
     let dir = case("newer-users-same-revision");
     for paths in ["cp3 arch", "mon.db tue.db", "cp3 tue.db", "mon.db arch cp3 tue.db"] {
-        gives_the_record(dir.path(), paths, 0);
+        gives_the_record(dir.path(), paths, NOTHING_LEFT_OUT);
     }
 }
 
@@ -193,13 +193,14 @@ fn nights_without_a_loss_raise_no_alarm() {
         ("snapfiles-deleted-34", "cp1"),
     ] {
         let dir = case(name);
-        let written = gives_the_record(dir.path(), paths, 0);
+        let written = gives_the_record(dir.path(), paths, NOTHING_LEFT_OUT);
         assert_eq!(written["recovery"]["bumpRevision"], 1_000_000_000, "{name}");
         for path in paths.split(' ') {
             let has_line = |line: &Value| line["input"] == path && line["status"] == "contained";
             assert!(list(&written["recovery"]["ledger"]).iter().any(has_line), "{path}: {written}");
         }
-        let told = shown(dir.path(), &format!("recover {paths} --all-members out"), 0);
+        let told =
+            shown(dir.path(), &format!("recover {paths} --all-members out"), NOTHING_LEFT_OUT);
         assert!(!told.contains("left out:") && !told.contains("recover a new"), "{told}");
         let told = String::from_utf8(
             crate::recovery::recover::run(dir.path(), &format!("doctor {paths}")).stdout,
@@ -224,7 +225,10 @@ fn a_gap_that_nothing_fills_is_left_out() {
 fn a_bump_adds_no_key() {
     let dir = case("bump-counts-a-key");
     let dir = dir.path();
-    assert_eq!(said(dir, "recover data --bump-revision 1000000000 --output r.db", 0)["keys"], 101);
+    assert_eq!(
+        said(dir, "recover data --bump-revision 1000000000 --output r.db", TOO_FEW_MEMBERS)["keys"],
+        101
+    );
     assert_eq!(said(dir, "info r.db", 0)["totalKey"], 101);
     shown(dir, "convert r.db r.db.zst", 0);
     assert_eq!(said(dir, "info r.db.zst", 0)["totalKey"], 101);
@@ -238,7 +242,7 @@ fn each_stray_file_has_a_line() {
     fs::write(dir.join("cp3/member/notes.txt"), "call Bert").unwrap();
     fs::create_dir(dir.join("cp3/member/old")).unwrap();
     fs::rename(dir.join("mon.db"), dir.join("cp3/member/old/mon.db")).unwrap();
-    let written = said(dir, "recover cp3 --output s.db", 0);
+    let written = said(dir, "recover cp3 --output s.db", TOO_FEW_MEMBERS);
     let statuses =
         list(&written["recovery"]["ledger"]).iter().map(|line| line["status"].as_str().unwrap());
     assert_eq!(Vec::from_iter(statuses), ["contained", "contained", "companion", "contained"]);
@@ -311,7 +315,7 @@ fn revision_zero_is_the_same_as_no_flag() {
         let output = crate::recovery::recover::run(dir.path(), &line);
         (output.status.code(), String::from_utf8(output.stdout).unwrap())
     });
-    assert!(plain.1.contains("later writes may be missing"), "{plain:?}");
+    assert!(plain.1.contains("other members may have later writes"), "{plain:?}");
     assert_eq!((zero.0, zero.1.lines().next()), (plain.0, plain.1.lines().next()));
 }
 

@@ -12,6 +12,7 @@ use crate::{
     inspect::crashed::{codes, doctor, rewrite},
     inspect::facts::{case, etcdsnap, json, text, unpack},
     recovery::odd_dirs::data_dir,
+    recovery::recover::{NOTHING_LEFT_OUT, assert_exit},
     support::program::{ETCDSNAP, etcdsnap_command, guarded_command},
 };
 
@@ -31,7 +32,8 @@ pub fn run_next(found: &Value, dir: &Path) -> Vec<String> {
         let program = ETCDSNAP;
         let script = format!("etcdsnap() {{ {program} -q \"$@\"; }}\n{command}");
         let output = guarded_command("sh").arg("-c").arg(script).current_dir(dir).output().unwrap();
-        assert!(output.status.success(), "{command}: {output:?}");
+        let code = if found["quorum"]["complete"] == false { NOTHING_LEFT_OUT } else { 0 };
+        assert_exit(command, &output, code);
         ran.push(command.to_owned());
     }
     ran

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     backup::parts::sh,
     inspect::facts::case,
-    recovery::recover::{said, shown},
+    recovery::recover::{TOO_FEW_MEMBERS, said, shown},
     support::permissions::unprivileged_prefix,
     support::program::{copy_etcdsnap, guarded_command},
 };
@@ -95,7 +95,7 @@ fn a_snapshot_beside_the_member_counts_only_if_it_is_newer() {
         dir,
         "mv cp3 data; gzip < mon.db > data/monday; echo x | tee data/ca.key > data/db.sha256; ln -s . data/here",
     );
-    for answer in in_all_forms(dir, "", 0) {
+    for answer in in_all_forms(dir, "", TOO_FEW_MEMBERS) {
         assert_eq!(statuses(&answer, "monday"), ["contained"]);
     }
     assert!(!shown(dir, "doctor data --verbose", 0).contains("rm -r"));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::{
     inspect::crashed::codes,
     inspect::facts::case,
-    recovery::recover::{said, shown, values},
+    recovery::recover::{NOTHING_LEFT_OUT, TOO_FEW_MEMBERS, said, shown, values},
 };
 
 const PAGE: usize = 4096;
@@ -78,7 +78,7 @@ fn the_step_of_doctor_recovers_every_key_that_survives_somewhere() {
         let reversed = Vec::from_iter(paths.rsplit(' ')).join(" ");
         let [one, other] =
             [&step["etcdsnap".len()..], &format!("recover {reversed} --all-members out")]
-                .map(|it| said(dir, it, 0));
+                .map(|it| said(dir, it, NOTHING_LEFT_OUT));
         assert_eq!(one["clusterId"], other["clusterId"], "{name}");
         assert_eq!(one["restored"].as_array().unwrap().len(), 3, "{one}");
         assert_eq!(
@@ -165,7 +165,7 @@ fn the_checksum_of_a_log_outweighs_all_members() {
     let dir = dir.path();
     let right = record(dir);
     damage(&db(dir, "n3"), right["/new/k0030"].as_str().unwrap(), |bytes, at| bytes[at] ^= 1);
-    shown(dir, "recover n3 --output out.db", 0);
+    shown(dir, "recover n3 --output out.db", TOO_FEW_MEMBERS);
     assert_eq!(json!(values(&dir.join("out.db"))), right);
 }
 

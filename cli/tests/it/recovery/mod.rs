@@ -7,6 +7,7 @@ pub mod backup_folders;
 pub mod backup_names;
 pub mod beside;
 pub mod bridged;
+mod completeness;
 pub mod doctor;
 pub mod health;
 pub mod histories;

@@ -19,17 +19,40 @@ pub fn run(dir: &Path, line: &str) -> Output {
     program.args(line.split_whitespace()).current_dir(dir).env_remove("COLUMNS").output().unwrap()
 }
 
+/// Stands for exit code 1 of a `recover` that has every write of its inputs, but too few members.
+pub const TOO_FEW_MEMBERS: i32 = -1;
+
+/// Stands for exit code 0 or [`TOO_FEW_MEMBERS`], in a test whose cases differ in that.
+pub const NOTHING_LEFT_OUT: i32 = -2;
+
+#[track_caller]
+pub fn assert_exit(line: &str, output: &Output, code: i32) {
+    if code == NOTHING_LEFT_OUT {
+        return assert_exit(
+            line,
+            output,
+            if output.status.success() { 0 } else { TOO_FEW_MEMBERS },
+        );
+    }
+    assert_eq!(output.status.code(), Some(code.abs()), "{line}: {output:?}");
+    if code == TOO_FEW_MEMBERS {
+        let said =
+            String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+        assert!(said.contains("but other members may have later writes"), "{line}: {said}");
+    }
+}
+
 /// Returns the JSON of a command that must end with `code`.
 pub fn said(dir: &Path, line: &str, code: i32) -> Value {
     let output = run(dir, &format!("{line} -w json"));
-    assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    assert_exit(line, &output, code);
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// Returns both outputs of a command that must end with `code`.
 pub fn shown(dir: &Path, line: &str, code: i32) -> String {
     let output = run(dir, line);
-    assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    assert_exit(line, &output, code);
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
@@ -192,7 +215,7 @@ fn two_of_five_members_are_no_majority() {
         shown(dir, "report cp2 cp3 -o -", 0)
             .contains("These files are not enough to form a quorum")
     );
-    let written = said(dir, "recover cp2 cp3 --all-members new", 0);
+    let written = said(dir, "recover cp2 cp3 --all-members new", TOO_FEW_MEMBERS);
     assert_eq!((&written["sourceRevision"], &written["keys"]), (&591.into(), &590.into()));
     assert_eq!(
         (written["restored"].as_array().unwrap().len(), &written["warnings"][0]["code"]),
@@ -239,11 +262,14 @@ fn equal_states_form_one_cluster_and_different_ones_do_not() {
     let dir = case("quorum-committed-37");
     let dir = dir.path();
     let id = |line: &str| {
-        said(dir, &format!("recover {line} --dry-run --data-dir new"), 0)["clusterId"].clone()
+        said(dir, &format!("recover {line} --dry-run --data-dir new"), NOTHING_LEFT_OUT)["clusterId"].clone()
     };
     assert_eq!(id("n1"), id("n2"));
     assert_eq!(id("n1"), id("n3 n1 --name n2"));
-    assert_eq!(id("n1"), said(dir, "recover n2 --all-members all --dry-run", 0)["clusterId"]);
+    assert_eq!(
+        id("n1"),
+        said(dir, "recover n2 --all-members all --dry-run", TOO_FEW_MEMBERS)["clusterId"]
+    );
     for other in [
         "n1 --rev 8",
         "n1 --drop-prefix k1",
@@ -305,7 +331,7 @@ fn a_log_without_its_beginning_gives_the_value_that_it_proves() {
     });
     assert_ne!(said(dir, "hashkv n3", 0)["hash"], right);
     shown(dir, "save n3 s.db", 1);
-    let written = said(dir, "recover n3 --output s.db", 0);
+    let written = said(dir, "recover n3 --output s.db", TOO_FEW_MEMBERS);
     assert_eq!(written["recovery"]["repairs"].as_array().unwrap().len(), 1, "{written}");
     assert_eq!(said(dir, "hashkv s.db", 0)["hash"], right);
 }

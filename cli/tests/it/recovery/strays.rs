@@ -54,7 +54,7 @@ fn a_log_that_ends_within_a_record_may_be_an_incomplete_copy() {
     let (_, _, codes) = doctor(&data);
     assert!(codes.iter().any(|code| code == "torn-wal"), "{codes:?}");
     let first = &next(&data)[0].0;
-    assert!(first.contains("No data is lost if the WAL"), "{first}");
+    assert!(first.contains("may be missing"), "{first}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     inspect::facts::case,
     recovery::accounted::gives_the_record,
-    recovery::recover::{said, shown, values},
+    recovery::recover::{NOTHING_LEFT_OUT, said, shown, values},
 };
 
 const STALE: &str = "db-lacks-logged-transactions";
@@ -28,14 +28,14 @@ fn a_db_that_lost_a_page_gives_the_same_state_as_no_db() {
         let (dir, without) = (case(name), case(name));
         let (dir, without) = (dir.path(), without.path());
         fs::remove_file(without.join("cp1/member/snap/db")).unwrap();
-        recovery(without, "cp1 last.db", 0);
+        recovery(without, "cp1 last.db", NOTHING_LEFT_OUT);
 
         shown(dir, "convert last.db last.db.zst", 0);
         let backup = fs::read(dir.join("last.db")).unwrap();
         fs::create_dir_all(dir.join("cp2/member/snap")).unwrap();
         fs::write(dir.join("cp2/member/snap/db"), &backup[..backup.len() - 32]).unwrap();
         for paths in ["cp1 last.db", "last.db.zst cp1", "cp1 cp2"] {
-            let found = recovery(dir, paths, 0);
+            let found = recovery(dir, paths, NOTHING_LEFT_OUT);
             assert_eq!(
                 json!([found["revision"], found["keys"]]),
                 json!([676, 169]),

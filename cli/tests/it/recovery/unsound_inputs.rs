@@ -98,13 +98,13 @@ fn a_redacted_copy_can_be_read_but_is_no_backup() {
 #[test]
 fn recover_exits_with_1_for_what_it_drops_or_cannot_vouch_for() {
     for (name, input, omission) in [
-        ("v2store-35", "d", "v2-data"),
-        ("lost-wal-new-cluster", "etcd-0", "wal-missing"),
-        ("corrupt-alarm-stays", "cp3", "corrupt"),
+        ("v2store-35", "d", &["v2-data"][..]),
+        ("lost-wal-new-cluster", "etcd-0", &["wal-missing"]),
+        ("corrupt-alarm-stays", "cp3", &["no-majority", "corrupt"]),
     ] {
         let dir = case(name);
         let written = said(dir.path(), &format!("recover {input} --all-members new"), 1);
-        assert_eq!(omissions(&written), [omission], "{name}");
+        assert_eq!(omissions(&written), omission, "{name}");
     }
 }
 

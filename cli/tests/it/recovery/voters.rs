@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     inspect::facts::case,
-    recovery::recover::{said, shown, values},
+    recovery::recover::{TOO_FEW_MEMBERS, said, shown, values},
 };
 
 /// The name and the port of each member, by port.
@@ -31,7 +31,8 @@ fn on_each(dir: &Path, line: &str, names: [&str; 3], change: impl Fn(String) -> 
         let text = fs::read_to_string(dir.join(format!("{name}.env"))).unwrap();
         fs::write(dir.join("own.env"), change(text).replace("@DIR@", dir.to_str().unwrap()))
             .unwrap();
-        said(dir, &format!("recover {line} --manifest own.env"), 0)
+        let code = if line.starts_with("cp1 --") { TOO_FEW_MEMBERS } else { 0 };
+        said(dir, &format!("recover {line} --manifest own.env"), code)
     });
     assert_eq!([&first["clusterId"], &second["clusterId"]], [&third["clusterId"]; 2]);
     third

@@ -83,8 +83,8 @@ fn a_period_that_the_input_does_not_cover_is_named_in_json() {
     ] {
         let early = &lines(dir, &format!("{command} --since 2026-12-27T00:00:00Z"))[0];
         assert!(told(early, "moment-not-reached").contains("may be missing"), "{early}");
-        let late = &lines(dir, &format!("{command} --until 2026-12-29T00:00:00Z"))[0];
-        assert!(told(late, "archive-gap").contains("ends at"), "{late}");
+        let late = shown(dir, &format!("{command} --until 2026-12-29T00:00:00Z -w json"), 1);
+        assert!(late.contains(r#""code":"archive-gap""#) && late.contains("ends at"), "{late}");
     }
     let after = said(dir, "kube deleted a --since 2026-12-29T00:00:00Z", 0);
     assert!(

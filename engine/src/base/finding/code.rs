@@ -4,7 +4,10 @@ use std::{fmt, str::FromStr};
 
 use serde::{Serialize, Serializer};
 
-use super::catalogue::Code;
+use super::{
+    catalogue::{Code, Entry},
+    consequence::Consequence,
+};
 
 /// The text is not the code of any finding.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +21,25 @@ pub enum Purpose {
     Reading,
     /// Starting a server on it, or writing a file that a server starts on.
     Serving,
+}
+
+impl Entry {
+    /// Says in a few words what a finding of this kind means for the data, for each severity if
+    /// that matters.
+    pub fn describe_consequences(&self) -> String {
+        let in_words = |consequences: &[Consequence]| {
+            Vec::from_iter(consequences.iter().map(ToString::to_string)).join(", and ")
+        };
+        if let [first, rest @ ..] = self.consequences
+            && rest.iter().all(|other| other == first)
+        {
+            return in_words(first);
+        }
+        let by_severity = self.severities.iter().zip(self.consequences);
+        let by_severity =
+            by_severity.map(|(severity, it)| format!("{} ({severity})", in_words(it)));
+        Vec::from_iter(by_severity).join("; ")
+    }
 }
 
 impl Code {
@@ -99,6 +121,7 @@ const fn is_before(left: &[u8], right: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::finding::{Consequence, Severity};
 
     #[test]
     fn codes_are_ordered_by_their_words_and_read_back() {
@@ -120,6 +143,11 @@ mod tests {
                 assert!(!text.contains(['\n', '`']) && !text.contains("--"), "{code}: {text}");
             }
             assert!(entry.severities.is_sorted(), "{code}");
+            for (severity, consequences) in entry.severities.iter().zip(entry.consequences) {
+                let is_harmless = *consequences == [Consequence::Harmless];
+                assert!(is_harmless || *severity != Severity::Note, "{code}");
+                assert!(!is_harmless || *severity != Severity::Damage, "{code}");
+            }
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use super::{catalogue::Code, code::Purpose, place::Place, severity::Severity};
+use super::{
+    area::Area, catalogue::Code, code::Purpose, consequence::Consequence, exemption::Exemption,
+    integrity::Integrity, place::Place, severity::Severity,
+};
 
 /// Something that is wrong, or worth knowing, at one place.
 ///
@@ -24,6 +27,8 @@ pub struct Finding {
     pub message: String,
     /// The message for [`Finding::without_loss`], if it differs.
     pub(crate) message_if_loss_is_ruled_out: Option<Box<str>>,
+    /// The rules that are known to apply to this finding.
+    pub(crate) exemptions: Vec<Exemption>,
 }
 
 impl Finding {
@@ -36,6 +41,7 @@ impl Finding {
             code,
             message: message.into(),
             message_if_loss_is_ruled_out: None,
+            exemptions: Vec::new(),
         }
     }
 
@@ -69,6 +75,56 @@ impl Finding {
             finding.message = message.into();
         }
         finding
+    }
+
+    /// Returns what this finding means for the data, without what is proven not to be the case.
+    pub fn consequences(&self) -> impl Iterator<Item = Consequence> {
+        let declared = self.declared_consequences().iter().copied();
+        let of_damage = (self.severity == Severity::Damage).then_some(Consequence::DamagedFile);
+        let all = declared.filter(move |it| Some(*it) != of_damage).chain(of_damage);
+        all.filter(|it| !self.exemptions.iter().any(|rule| rule.rules_out(self, *it)))
+    }
+
+    /// Whether `consequence` is among the [`Finding::consequences`].
+    pub fn has_consequence(&self, consequence: Consequence) -> bool {
+        self.consequences().any(|it| it == consequence)
+    }
+
+    /// Whether this is about the records of a member's db, so that it does not apply to data that
+    /// comes from elsewhere.
+    pub(crate) fn is_about_whole_db(&self) -> bool {
+        let is_about_records =
+            |it| matches!(it, Consequence::RecordsUnreadable | Consequence::RecordsWrong);
+        self.code.entry().area == Area::Member && self.consequences().any(is_about_records)
+    }
+
+    /// Returns the consequences in the catalogue. Damage or a warning that it does not list for
+    /// this code gets those of the worst severity.
+    pub(super) fn declared_consequences(&self) -> &'static [Consequence] {
+        if self.severity == Severity::Note {
+            return &[Consequence::Harmless];
+        }
+        let entry = self.code.entry();
+        let listed = entry.severities.iter().position(|it| *it == self.severity);
+        entry.consequences[listed.unwrap_or_default()]
+    }
+
+    /// Records that `rule` applies to this finding, wherever it goes from here.
+    #[must_use]
+    pub(crate) fn exempt(mut self, rule: Exemption) -> Self {
+        self.exemptions.push(rule);
+        self
+    }
+
+    /// Like [`Finding::exempt`], if the rule `applies`.
+    #[must_use]
+    pub(crate) fn exempt_if(self, applies: bool, rule: Exemption) -> Self {
+        if applies { self.exempt(rule) } else { self }
+    }
+
+    /// Whether this finding keeps a result from being intact, although the `exemptions` apply.
+    pub(crate) fn counts(&self, exemptions: &[Exemption]) -> bool {
+        !Integrity::given(exemptions, [self]).is_intact()
     }
 
     /// Whether this is damage that prevents the database from being used for `purpose`.

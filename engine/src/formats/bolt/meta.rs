@@ -107,11 +107,16 @@ pub struct Metas {
 }
 
 impl Metas {
-    /// Returns the slot of an invalid meta page in `file`, unless what is left of that page shows
-    /// that it had no newer data than the active one.
+    /// Returns the slot of an invalid or outdated meta page in `file`, unless what is left of that
+    /// page shows that it had no newer data than the active one.
     pub(crate) fn lost_commit(&self, file: &[u8]) -> Option<u8> {
         /// Unrelated checksums are this close in fewer than one of a billion cases.
         const MAX_FLIPPED_BITS: u32 = 8;
+
+        // bbolt writes the two pages in turn, so a larger distance shows that one has missed a write.
+        if let [Ok(first), Ok(second)] = &self.slots {
+            return (first.txid.0.abs_diff(second.txid.0) > 1).then_some(1 - self.active.slot);
+        }
 
         let slot = self.slots.iter().position(Result::is_err)? as u8;
         let file = Raw::new(file);

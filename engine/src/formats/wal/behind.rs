@@ -13,6 +13,8 @@ use crate::formats::pb::{etcdserverpb::Metadata, raftpb::HardState, walpb::Snaps
 pub struct Behind<'a> {
     /// Start of the first record.
     pub at: At,
+    /// End of the last record.
+    pub end: At,
     /// Number of records of all kinds.
     pub records: u64,
     /// The entries, in the order in which they were written.

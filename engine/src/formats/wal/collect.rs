@@ -43,6 +43,7 @@ pub(super) fn collect<'a>(
         crc: stop.crc,
         behind: Behind {
             at,
+            end: at,
             records: 0,
             entries: Vec::new(),
             metadata: None,
@@ -70,7 +71,7 @@ pub(super) fn collect<'a>(
         collector.add_rest(segment, segment_index, (offset, unreadable), next_segment_crc);
     }
 
-    let mut behind = collector.behind;
+    let mut behind = Behind { end: collector.from, ..collector.behind };
     let first = behind.gaps.first()?;
     behind.at = if first.recovered.is_some() { first.from } else { first.to };
     Some(behind)

@@ -252,9 +252,8 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Returns the first record from `start` on that is proven by the record after it. The last
-    /// record of a segment is proven by the next segment, which starts with the running checksum
-    /// `next_segment_crc`.
+    /// Returns the first record from `start` on that checksums prove. The next segment starts with
+    /// the running checksum `next_segment_crc`.
     pub fn find_confirmed(
         &mut self,
         start: usize,
@@ -271,7 +270,7 @@ impl<'a> Search<'a> {
                 continue;
             }
             if let Some(found) = self.record_at(offset)
-                && let Some(found) = self.confirm(found, next_segment_crc)
+                && let Some(found) = self.confirm(found, None, next_segment_crc)
             {
                 return Some(found);
             }
@@ -303,28 +302,40 @@ impl<'a> Search<'a> {
             return Some((found, Some(Kind::CRC)));
         }
 
-        let found = self.record_at(next)?;
-        let kind = Header::read(body).map(|header| header.kind);
-        let proven = self.confirm(found, next_segment_crc)?;
-        Some((proven, kind.filter(|_| proven == found)))
+        let (found, header) = (self.record_at(next)?, Header::read(body));
+        let stored_crc = header.as_ref().map(|header| header.crc);
+        let proven = self.confirm(found, stored_crc, next_segment_crc)?;
+        Some((proven, header.map(|header| header.kind).filter(|_| proven == found)))
     }
 
-    /// Returns `found` if the record after it continues its checksum, which proves that checksum
-    /// and everything after it. If a sector of `found` is zeros, which a crash can leave in several
-    /// places, returns the record after it instead.
+    /// Returns `found` or the record after it, whichever is the first that can be trusted.
+    /// `stored_crc` is the checksum in the damaged record before `found`, if that can be read.
+    ///
+    /// A record that continues the checksum of `found` only proves itself. The data of `found` is
+    /// proven by nothing but the checksum before it.
     fn confirm(
         &mut self,
         found: FoundRecord<'a>,
+        stored_crc: Option<u32>,
         next_segment_crc: Option<u32>,
     ) -> Option<FoundRecord<'a>> {
+        let is_data_proven = stored_crc.map(|crc| self.crc_after(crc, &found) == found.crc);
+        if is_data_proven == Some(true) {
+            return Some(found);
+        }
         if !self.continues_at(found.next, found.crc, next_segment_crc) {
             return None;
         }
+
+        // A hard state has no keys or values, and it shows that earlier entries were synced.
         let padded = self.segment.get(found.start.checked_add(WORD)?..found.next)?;
-        if frame::is_torn(found.start as u64, padded) {
-            return self.chained_at(found.next, found.crc);
+        let is_entry = form::actual_kind(&found.record()).unwrap_or(found.kind) == Kind::ENTRY;
+        let is_evidence =
+            is_data_proven.is_none() && !is_entry && !frame::is_torn(found.start as u64, padded);
+        if found.data.is_none() || is_evidence {
+            return Some(found);
         }
-        Some(found)
+        self.chained_at(found.next, found.crc)
     }
 
     /// Whether a record at `start`, or the next segment, continues the running checksum `crc`.

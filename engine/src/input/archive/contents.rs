@@ -17,7 +17,7 @@ use super::{
     walk::{self, Walk},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, counted},
+    base::finding::{Code, Exemption, Finding, Place, counted},
     base::limits::Limits,
     base::progress::Progress,
     base::source::{Access, Pieces},
@@ -493,7 +493,7 @@ impl Search<'_> {
                 format!("read the {noun} {entry} in the tar or zip file"),
             ));
         }
-        if !checked.has_loss && !checked.findings.is_empty() {
+        if self.walk.has_entries.get() && !checked.has_loss && !checked.findings.is_empty() {
             self.unapplied.push(UnappliedSource::with_unknown_revisions(
                 "",
                 "the damaged part of the file, which may contain more data",
@@ -544,10 +544,14 @@ impl Search<'_> {
             damage.iter().find(|(layer, _)| affects_backup(layer)).map(|(_, why)| why.as_str());
         let Some(why) = why.or(missing_end) else { return Ok(Checked::default()) };
 
-        // In an archive, the damage may belong to another entry.
-        let is_complete = self.walk.has_entries.get()
-            && matches!(kept, Kept::File(file) if truncate_after_digest(file, access)?);
+        // The damage may belong to another entry, or to the checksum of a compression format.
+        let is_complete = matches!(kept, Kept::File(file) if truncate_after_digest(file, access)?);
         let message = match kept {
+            Kept::File(_) if is_complete && !self.walk.has_entries.get() => {
+                format!(
+                    "the compressed file is damaged, but the snapshot in it matches its SHA-256 checksum: {why}"
+                )
+            }
             Kept::File(_) if is_complete => {
                 format!("the tar or zip file is damaged outside the snapshot: {why}")
             }
@@ -563,10 +567,11 @@ impl Search<'_> {
                 format!("files in the data dir are truncated, changed or missing: {why}")
             }
         };
-        Ok(Checked {
-            findings: vec![Finding::damage(Code::ArchiveCut, Place::File, message)],
-            has_loss: !is_complete && !is_series,
-        })
+        let finding = Finding::damage(Code::ArchiveCut, Place::File, message)
+            .exempt_if(is_complete, Exemption::ContentVerified)
+            .exempt_if(!self.walk.may_have_changed_bytes.get(), Exemption::OnlyCutOff)
+            .exempt_if(matches!(kept, Kept::File(_)), Exemption::SingleSnapshot);
+        Ok(Checked { findings: vec![finding], has_loss: !is_complete && !is_series })
     }
 }
 

@@ -117,6 +117,16 @@ pub enum Error {
     /// The path is a URL, and the caller has no object stores.
     #[error("this build does not support object stores")]
     NoStores,
+    /// The file has a format that this build cannot read. It may be intact.
+    #[error(
+        "this build does not support {format}: enable the feature `{feature}` of etcdsnap-engine"
+    )]
+    MissingFeature {
+        /// The name of the format.
+        format: &'static str,
+        /// The Cargo feature that adds it.
+        feature: &'static str,
+    },
     /// The file is encrypted, and the caller has no identity.
     #[error("the file is age-encrypted, but no identity was specified")]
     NoIdentity,

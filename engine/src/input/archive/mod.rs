@@ -23,6 +23,7 @@ mod decrypted;
 mod entries;
 mod error;
 mod extract;
+mod features;
 mod folder;
 mod hashing;
 mod holds;

@@ -15,8 +15,9 @@ use super::{
     Error, Unpacking,
     bounds::Bounds,
     compression::Compression,
+    features::missing_feature,
     names::{SeriesFile, is_within},
-    stream::{Cursor, STEP, copy, is_database, is_encrypted, is_zip},
+    stream::{Cursor, STEP, copy, is_database, is_encrypted},
     transit::{CrlfToLf, Transit},
 };
 use crate::{
@@ -67,6 +68,8 @@ enum Layer {
     Transit(Transit),
     Compressed(Compression),
     Encrypted,
+    /// A format that this build cannot read.
+    Unsupported(Error),
     #[cfg(feature = "archives")]
     Tar,
     #[cfg(feature = "deflate")]
@@ -82,8 +85,8 @@ impl Layer {
             #[cfg(feature = "archives")]
             None if is_tar(head) => Some(Self::Tar),
             #[cfg(feature = "deflate")]
-            None if is_zip(head) => Some(Self::Zip),
-            None if is_tar(head) || is_zip(head) => None,
+            None if super::stream::is_zip(head) => Some(Self::Zip),
+            None if let Some(error) = missing_feature(head) => Some(Self::Unsupported(error)),
             // Stored blocks of deflate can put a meta page where a db has its second one.
             None if is_database(head) => Compression::from_magic(head).map(Self::Compressed),
             None => Compression::detect(head).map(Self::Compressed),
@@ -110,6 +113,8 @@ pub(super) struct Walk<'w> {
     error: RefCell<Option<Error>>,
     /// The name of each damaged layer, and what is wrong with it.
     pub damage: RefCell<Vec<(String, String)>>,
+    /// Whether some damage may have changed bytes, and has not just cut them off.
+    pub may_have_changed_bytes: Cell<bool>,
     /// Why an entry could not be opened.
     pub open_error: RefCell<Option<Error>>,
     /// Whether a tar archive has no mark at its end, so that whole entries may be missing.
@@ -132,6 +137,7 @@ impl<'w> Walk<'w> {
             is_stopped: Cell::new(false),
             error: RefCell::default(),
             damage: RefCell::default(),
+            may_have_changed_bytes: Cell::new(false),
             open_error: RefCell::default(),
             lacks_end_marker: Cell::new(false),
             keeps_series: false,
@@ -268,6 +274,10 @@ impl<'w> Walk<'w> {
                 }
                 Ok(has_kept)
             }
+            Layer::Unsupported(error) => {
+                self.open_error.replace(Some(error));
+                Ok(false)
+            }
             Layer::Encrypted
                 if self.as_stored_below.is_some_and(|dir| !is_within(dir, &place.name)) =>
             {
@@ -325,6 +335,10 @@ impl<R: Read> Read for Reader<'_, R> {
             Ok(len)
         });
         Ok(read.unwrap_or_else(|error| {
+            // Only the end of a compressed stream has its checksum.
+            let is_cut =
+                matches!(&error, Error::Io(it) if it.kind() == io::ErrorKind::UnexpectedEof);
+            walk.may_have_changed_bytes.update(|earlier| earlier || self.expands || !is_cut);
             walk.record_error(self.name, error);
             self.inner = None;
             0

@@ -30,7 +30,7 @@ impl Identities {
         _: Arc<dyn ReadAt>,
         _: BadBlock,
     ) -> Result<Arc<dyn ReadAt>, Error> {
-        Err(Error::NoIdentity)
+        Err(Error::MissingFeature { format: "age encryption", feature: "age" })
     }
 }
 

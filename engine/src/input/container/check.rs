@@ -6,7 +6,7 @@ use rayon::prelude::*;
 
 use super::{Container, Manifest, frames::Chunk, layout::Section, read::overlaps};
 use crate::{
-    base::finding::{Code, Finding, Place, counted},
+    base::finding::{Code, Exemption, Finding, Place, counted},
     base::progress::Progress,
     base::text::visible,
 };
@@ -89,7 +89,10 @@ impl Container {
         let knows_keys = has_loss && self.find_lost_keys(&mut damaged)?;
         let mut findings: Vec<_> = damaged.iter().map(|it| self.finding(it, knows_keys)).collect();
         findings.extend(self.check_other_frames()?);
-        Ok(Checked { findings, has_loss: has_loss || !self.frames.has_all_chunks() })
+        let has_loss = has_loss || !self.frames.has_all_chunks();
+        let findings =
+            findings.into_iter().map(|it| it.exempt_if(!has_loss, Exemption::ContentVerified));
+        Ok(Checked { findings: findings.collect(), has_loss })
     }
 
     /// Finds the live keys in the lost bytes. Returns false if the index is damaged too.
@@ -153,7 +156,8 @@ impl Container {
                 "the metadata and seek table are missing, so the file is truncated or damaged at the end. The file contains {} of snapshot data before this offset",
                 counted(self.plain_bytes(), "byte", "bytes")
             );
-            findings.push(Finding::damage(Code::ArchiveCut, Place::Offset(end), message));
+            let cut = Finding::damage(Code::ArchiveCut, Place::Offset(end), message);
+            findings.push(cut.exempt(Exemption::PartsVerified).exempt(Exemption::SingleSnapshot));
             return Ok(findings);
         }
         findings.extend((!self.has_table).then(|| damaged(end, "the seek table")));

@@ -157,6 +157,15 @@ pub struct ArchiverClockJumps {
 }
 
 impl ArchiverClockJumps {
+    /// Whether `time` lies in a short pause before the start of a writer. A longer step may also be
+    /// a leap of the clock.
+    pub fn was_briefly_stopped_at(&self, time: Time) -> bool {
+        const MAX_PAUSE: Duration = Duration::from_secs(3);
+        let mut pauses =
+            self.steps.iter().filter(|step| !step.is_measured && step.size() <= MAX_PAUSE);
+        pauses.any(|pause| (pause.from..pause.to).contains(&time))
+    }
+
     /// Reads the steps from the writers' notes. Before the first note, it infers them from the
     /// names of the pieces. Listing those costs a request for each folder, so that is only done
     /// `thoroughly`, or if the times of the bases are out of order.

@@ -33,3 +33,7 @@ pub use names::{
 };
 pub use order::describe_misordered_runs;
 pub use tail::{Committed, Tail};
+
+/// The longest pause between two pieces of an idle member. It leaves some seconds of a minute for
+/// the request.
+pub const MAX_IDLE_PAUSE: std::time::Duration = std::time::Duration::from_secs(55);

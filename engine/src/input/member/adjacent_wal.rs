@@ -38,13 +38,6 @@ impl Options {
     }
 }
 
-impl Opened {
-    /// Whether this is a member's db alone, because the WAL beside it could not be applied.
-    pub(crate) fn has_unusable_adjacent_wal(&self) -> bool {
-        self.remarks.iter().any(|remark| remark.code == Code::Replay)
-    }
-}
-
 /// Opens the member in `dir`. If its WAL cannot be applied, opens `db` alone, with a finding.
 pub(super) fn open_db_with_wal(
     db: &Path,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    base::finding::{Code, Finding, Place},
+    base::finding::{Code, Exemption, Finding, Place},
     base::{progress::Interrupted, source},
     formats::bolt,
     input::{archive, datadir, replay},
@@ -245,7 +245,7 @@ impl Lacking {
             );
             finding.message_if_loss_is_ruled_out = Some(message_without_loss.into());
         }
-        finding
+        finding.exempt_if(*was_replayed_past_damage, Exemption::NoEntryLost)
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
     on_disk::MetaBeforeReplay, origin::StateOrigin, read_cache::ReadCache, wal_state::WalState,
 };
 use crate::{
-    base::finding::Finding,
+    base::finding::{Code, Finding, Place},
     base::limits::Limits,
     base::source::{self, Access, Source},
     formats::bolt::{self, Db, patch::Patched},
@@ -216,6 +216,22 @@ impl Opened {
     /// If there is no valid meta page.
     pub fn database(&self) -> Result<Db<'_>, bolt::Error> {
         self.image().db(Limits::default())
+    }
+
+    /// Reports an invalid or outdated meta page that may have had newer data, unless a WAL supplies that data.
+    pub(crate) fn lost_commit(&self) -> Option<Finding> {
+        if self.wal_replay().is_some() {
+            return None;
+        }
+
+        let db = self.database().ok()?;
+        let (slot, active) = (db.metas().lost_commit(db.bytes())?, db.meta());
+        let state = if db.metas().slots.iter().all(Result::is_ok) { "outdated" } else { "invalid" };
+        let message = format!(
+            "meta {slot} is {state}, so the data is from transaction {} and the latest writes may be missing",
+            active.txid
+        );
+        Some(Finding::damage(Code::TornMeta, Place::Page(slot.into()), message))
     }
 
     /// Returns another view of the db file, without the changes from the member's WAL. It is empty

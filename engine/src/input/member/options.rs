@@ -48,6 +48,10 @@ pub struct Options {
     /// [`StateRead::losses`](crate::jobs::StateRead::losses) says what the answer lacks.
     /// [`open`](super::open()) and the jobs that check or write files ignore this.
     pub salvage: bool,
+    /// Return a result that may lack writes or have wrong values, instead of an error. Check
+    /// [`StateRead::integrity`](crate::jobs::StateRead::integrity) afterwards. The jobs that write
+    /// files still refuse a damaged db or WAL.
+    pub accept_loss: bool,
     /// Do not check the SHA-256 checksum of a snapshot. The jobs that only read are then faster,
     /// but may return a changed value without a finding. This has no effect on the jobs that verify
     /// or write files, on a salvage, or on a snapshot to which a WAL or deltas are applied.
@@ -169,6 +173,7 @@ impl Options {
             depth: Depth::All,
             any_program: false,
             salvage: false,
+            accept_loss: false,
             skip_hash_check: false,
             moment: None,
             job: JobState::default(),
@@ -195,6 +200,17 @@ impl Options {
         Self { salvage: false, ..self.clone() }
     }
 
+    /// Whether the caller wants a result even if it is not complete.
+    pub(crate) fn accepts_loss(&self) -> bool {
+        self.accept_loss || self.salvage
+    }
+
+    /// Returns a copy for a job whose answer describes the damage, or for a step that only prepares
+    /// a later query.
+    pub(crate) fn accepting_loss(&self) -> Self {
+        Self { accept_loss: true, ..self.clone() }
+    }
+
     /// Returns a copy for a job that returns no values, or whose snapshot is checked by another
     /// step.
     pub(crate) fn without_hash_check(&self) -> Self {
@@ -218,6 +234,7 @@ impl Options {
         Self {
             unpacking: self.unpacking.clone(),
             salvage: self.salvage,
+            accept_loss: self.accept_loss,
             skip_hash_check: self.skip_hash_check,
             ..Self::new(self.access)
         }

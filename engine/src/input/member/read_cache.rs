@@ -24,6 +24,8 @@ pub(crate) struct ReadCache {
     pub is_repaired: OnceLock<bool>,
     /// The first place where the key space lacks records. Set once a job has read the keys.
     pub missing_records: OnceLock<Option<Finding>>,
+    /// Whether the db lacks the last revisions that it has applied. Set by the first query.
+    pub lost_revisions: OnceLock<Option<Finding>>,
     pub complete_index: OnceLock<Arc<Versions>>,
     /// The cached result of the module `clock`. That builds on this module, so its type cannot be
     /// named here.

@@ -1,6 +1,6 @@
 //! Summarises the keys of the v2 API.
 
-use crate::base::finding::{Code, Finding, Place, counted};
+use crate::base::finding::{Code, Exemption, Finding, Place, counted};
 
 /// The size of a v2 store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,8 @@ impl Summary {
             ),
             None => return None,
         };
-        Some(Finding::warning(Code::V2Data, Place::File, message))
+        let finding = Finding::warning(Code::V2Data, Place::File, message);
+        Some(finding.exempt_if(self.content().is_none(), Exemption::NoV2Data))
     }
 }
 

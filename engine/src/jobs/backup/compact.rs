@@ -126,6 +126,7 @@ fn compact_input(
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
     input.require_complete_and_consistent(&options.reading, progress)?;
+    input.require_acceptable_copy(&options.reading)?;
     let input = &input.at_moment(&options.reading, progress)?;
     if !input.is_snapshot() {
         let file = target.require_file();
@@ -156,7 +157,10 @@ fn compact_input(
         removed: Removed { records: written.records_removed, ..Removed::default() },
         planned,
         committed: input.committed(),
-        findings: findings(input, verification),
+        findings: findings(input, verification)
+            .into_iter()
+            .chain(input.read_v2_summary().finding())
+            .collect(),
         state: StateRead::of_copied(input, &options.reading),
     })
 }

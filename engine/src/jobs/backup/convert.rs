@@ -70,6 +70,7 @@ pub fn convert(
             return refuse_directory();
         }
         job.refuse_upload_of_decrypted(input)?;
+        input.require_acceptable_copy(&options.reading)?;
         let read_provenance = || SnapshotProvenance::of(input, &options.reading, created, progress);
         let saved = job.replace(job.replacement(input, None), || {
             if let Some((written, verification)) =

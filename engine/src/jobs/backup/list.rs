@@ -10,7 +10,7 @@ use serde::Serialize;
 pub use super::catalog::Companion;
 use super::catalog::{Depth, Item, Role, Shelf};
 use crate::{
-    base::finding::{Code, Severity},
+    base::finding::Code,
     base::ids::ClusterId,
     base::os::SystemFault,
     base::progress::Progress,
@@ -212,11 +212,10 @@ impl Backup {
         self.revision = answered.committed.revision_committed;
         (self.kind, self.keys) =
             answered.answer.status.map(|status| (status.kind, status.total_key)).unzip();
-        let mut remarks = answered.state.findings_about(Topic::Data);
-        self.damaged = self.kind.is_none()
-            || answered.state.findings_about(Topic::Archive).next().is_some()
-            || answered.state.lacking.is_some()
-            || remarks.any(|it| it.severity == Severity::Damage || it.code == Code::Transit);
+        let is_changed_in_transit =
+            answered.state.findings_about(Topic::Data).any(|it| it.code == Code::Transit);
+        self.damaged =
+            self.kind.is_none() || !answered.state.integrity().is_intact() || is_changed_in_transit;
         Ok(())
     }
 

@@ -144,6 +144,7 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
 
     Input::open_and_run_once(path, reading, job.progress, |input| {
         input.require_complete_and_consistent(reading, job.progress)?;
+        input.require_acceptable_copy(reading)?;
         let selected = input.at_moment(reading, job.progress)?;
 
         let mut saved = if job.is_output_dir {

@@ -14,7 +14,7 @@ use super::node_files;
 #[cfg(feature = "kube")]
 use crate::input::shelf;
 use crate::{
-    base::finding::{self, Code, Finding, Severity},
+    base::finding::{self, Code, Exemption, Finding, Integrity, Severity},
     base::progress::Progress,
     error::Error,
     input::in_place::{IntegrityLevel, StreamingScanNeeds},
@@ -47,7 +47,7 @@ pub struct Options {
 pub struct Verified {
     /// The path that was given.
     pub path: PathBuf,
-    /// Whether no damage was found.
+    /// Whether no file is damaged or cut off.
     pub sound: bool,
     /// The checks, in the order in which they ran.
     pub checks: Vec<Check>,
@@ -88,7 +88,7 @@ impl Serialize for Verified {
 
 impl Verified {
     pub(crate) fn new(path: &Path, verification: Verification) -> Self {
-        let sound = verification.is_sound();
+        let sound = Integrity::of_files(&verification.findings).is_intact();
         let Verification { checks, findings, statuses, .. } = verification;
         Self {
             path: path.to_path_buf(),
@@ -98,6 +98,12 @@ impl Verified {
             is_partly_compared_with_wal: false,
             statuses,
         }
+    }
+
+    /// Returns whether the files are intact, which is what `sound` says, and otherwise what is wrong
+    /// with their data.
+    pub fn integrity(&self) -> Integrity {
+        Integrity::of_files(&self.findings)
     }
 
     /// Tells how `check`, which is one of these checks, ended.
@@ -115,9 +121,13 @@ impl Verified {
             matches!(finding.code, Code::NodeFiles | Code::NodeAuthority | Code::NodeKey)
         };
 
-        let mut damage =
-            self.findings.iter().filter(|finding| finding.severity == Severity::Damage);
-        damage.all(is_about_node_files)
+        Integrity::of_files(self.findings.iter().filter(|it| !is_about_node_files(it))).is_intact()
+    }
+
+    /// Whether all damage lies outside the data, which a checksum proves.
+    pub(crate) fn has_verified_content(&self) -> bool {
+        let mut damage = self.findings.iter().filter(|it| it.severity == Severity::Damage);
+        damage.all(|finding| finding.exemptions.contains(&Exemption::ContentVerified))
     }
 
     /// Describes an input that cannot be read, which counts as not sound.
@@ -155,7 +165,7 @@ pub fn verify(
         })?;
 
         // `Verified::findings` already contains these findings.
-        answered.state.clear_findings();
+        answered.state.defer_to(&answered.answer.findings);
         Ok(answered)
     })
 }
@@ -168,7 +178,7 @@ fn with_full_integrity_check(reading: &member::Options) -> member::Options {
         ..StreamingScanNeeds::default()
     };
     // The verification hashes the file itself.
-    reading.leaving_db_compressed(scan).without_salvage().without_hash_check()
+    reading.leaving_db_compressed(scan).without_salvage().without_hash_check().accepting_loss()
 }
 
 /// Verifies the inputs that are not opened as one db: a bundle of node files, and a continuous

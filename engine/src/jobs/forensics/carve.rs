@@ -104,7 +104,8 @@ pub fn carve<T, S: Sink<T>>(
     render: impl Fn(Carved) -> T,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Long<u64, S>>, Error> {
-    let reading = member::Options { no_wal: true, ..options.reading.without_salvage() };
+    let reading =
+        member::Options { no_wal: true, accept_loss: true, ..options.reading.without_salvage() };
     ask(path, &reading, progress, |input| {
         let (mut sink, mut sink_failure) = (begin(), None);
         let carver = Carver::new(input.bytes(), options.limits, progress).map_err(to_job_error)?;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::{
-    base::finding::{self, Finding, Severity},
+    base::finding::{self, Finding, Integrity, Severity},
     base::progress::Progress,
     error::Error,
     input::member::Options,
@@ -46,11 +46,12 @@ pub fn check(
     let reading = Options {
         no_wal: true,
         any_program: true,
+        accept_loss: true,
         ..reading.without_salvage().without_hash_check()
     };
     ask(path, &reading, progress, |input| {
         let findings = input.check_pages(&input.db()?, progress)?;
-        let sound = findings.iter().all(|finding| finding.severity != Severity::Damage);
+        let sound = Integrity::of_files(&findings).is_intact();
         Ok(Pages { path: path.to_path_buf(), sound, findings })
     })
 }

@@ -124,6 +124,7 @@ pub fn history(
         let space = input.key_space(progress)?;
         let db_revision = nearest_db_revision(input, &space, revision, options.past)?;
         let key = options.key.as_slice();
+        input.limit_answer_to(|candidate| candidate == key);
         let scope = IndexScope::HistoryOfKey { key, revision: db_revision };
         let index = input.index_for(scope, &reading, progress)?;
         let keys = index.at(space.bucket().copied(), db_revision)?;

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer, ser::Error as _};
 
 use self::gather::gather;
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Consequence, Finding, Integrity},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     error::Error,
@@ -130,11 +130,16 @@ impl Info {
     /// Returns whether the described state is undamaged. Damage to a db that the WAL has replaced
     /// does not count.
     pub fn is_sound(&self) -> bool {
-        let replaceable_damage =
-            [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
-        self.findings.iter().all(|finding| {
-            finding.severity != Severity::Damage || replaceable_damage.contains(&finding.code)
-        })
+        self.integrity().is_intact()
+    }
+
+    /// Returns whether the described state is complete and intact.
+    pub fn integrity(&self) -> Integrity {
+        // The WAL has replaced a damaged db. Otherwise fields are unknown, or the state says so.
+        let of_state = |finding: &&Finding| {
+            !finding.is_about_whole_db() || finding.has_consequence(Consequence::RecordsWrong)
+        };
+        Integrity::of_files(self.findings.iter().filter(of_state))
     }
 }
 
@@ -187,7 +192,7 @@ pub fn info(
     let reading = super::at::options_for_unversioned(path, reading, progress)?;
     ask_about_few(
         path,
-        &reading.with_needed_content(NeededContent::Records).without_hash_check(),
+        &reading.with_needed_content(NeededContent::Records).without_hash_check().accepting_loss(),
         progress,
         question,
         |_| false,
@@ -208,7 +213,7 @@ pub fn readable_info(
     let reading = super::at::options_for_unversioned(path, reading, progress)?;
     ask_about_few(
         path,
-        &reading.with_needed_content(NeededContent::Records).without_hash_check(),
+        &reading.with_needed_content(NeededContent::Records).without_hash_check().accepting_loss(),
         progress,
         question,
         has_met_damage,

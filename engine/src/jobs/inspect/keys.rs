@@ -139,6 +139,7 @@ pub fn keys<T, S: Sink<T>>(
     }
 
     let question = |input: &Input| {
+        input.limit_answer_to(|key| options.which.has(key));
         let mut sink = None;
         let head = list_keys(input, options, progress, &mut |head, kv| {
             sink.get_or_insert_with(|| begin(head)).push(render(kv)).map_err(sink_error)

@@ -110,6 +110,7 @@ pub fn log<T: Send, S: Sink<T>>(
         let space =
             input.check_checksum_during(&reading, progress, || input.key_space(progress))?;
         let is_selected = |key: &[u8]| has_prefix(key, &options.prefix);
+        input.limit_answer_to(is_selected);
         let mut past = WalHistory::read_if(options.past, input, &space, &is_selected, progress)?;
         let prefix = options.prefix.as_slice();
         past.retain_range_deletions(|start, end| {

@@ -84,7 +84,7 @@ pub fn status(
         return Ok(from_manifest);
     }
 
-    ask(path, &reading.without_adjacent_wal(path), progress, |input| {
+    ask(path, &reading.without_adjacent_wal(path).accepting_loss(), progress, |input| {
         let kind = input.kind();
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);

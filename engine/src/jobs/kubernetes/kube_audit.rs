@@ -250,8 +250,8 @@ pub fn audit<T: Send, S: Sink<T>>(
         let [expired, removed, timeless] = [expired, removed, timeless].map(AtomicU64::into_inner);
         let events = Long { head, sink };
         Ok(((Audit { events, expired, removed, timeless, unreadable }, since), tamper_findings))
-    })
-    .map(Answered::move_findings_to_state)
+    })?
+    .move_findings_to_state(&reading)
     .map(Since::add_to_state)
 }
 

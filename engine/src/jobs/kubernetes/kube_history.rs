@@ -311,8 +311,8 @@ pub fn history<T: Send, S: Sink<T>>(
         let missing = requested.missing();
         let versions = Long { head, sink };
         Ok(((History { versions, found, left_out, missing, unreadable }, since), tamper_findings))
-    })
-    .map(Answered::move_findings_to_state)
+    })?
+    .move_findings_to_state(&reading)
     .map(Since::add_to_state)
 }
 

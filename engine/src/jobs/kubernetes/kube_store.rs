@@ -372,7 +372,7 @@ pub(super) fn with_store<T>(
     let unfiltered = input
         .position_in_wal_archive()
         .and_then(|it| it.merged_key_history.as_ref()?.unfiltered_state.clone())
-        .map(Input);
+        .map(Input::from);
     let view = match &unfiltered {
         Some(unfiltered) => unfiltered.view(Some(options.revision), progress)?,
         None => View::at(&space, Some(options.revision), progress)?,

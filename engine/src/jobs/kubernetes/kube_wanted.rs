@@ -18,7 +18,7 @@ use crate::{
 
 /// The objects that a job may show.
 #[derive(Clone)]
-pub(super) struct WantedObjects {
+pub(in crate::jobs) struct WantedObjects {
     /// `TYPE`, `TYPE/NAME` or `TYPE NAME`.
     pub arguments: Vec<String>,
     /// The requested namespace; `None` for all namespaces.
@@ -34,7 +34,11 @@ impl WantedObjects {
         // Errors are ignored here, because the job reads the same state and reports them.
         let make_filter = move |newest: &Arc<Opened>, progress: &dyn Progress| {
             let filter = |store: &Store<'_>| self.clone().key_filter(store, &job_options);
-            Some(with_store(&Input(Arc::clone(newest)), &job_options, progress, filter).ok()?.0)
+            Some(
+                with_store(&Input::from(Arc::clone(newest)), &job_options, progress, filter)
+                    .ok()?
+                    .0,
+            )
         };
         options.reading.with_changes(WantedChanges {
             first_revision: 0,
@@ -42,6 +46,16 @@ impl WantedObjects {
             key_filter: Some(Arc::new(make_filter)),
             dates_changes_by_other_keys: true,
         })
+    }
+
+    /// Tells the input of `store` that the answer is only about these objects.
+    pub fn limit_answer(self, store: &Store<'_>, options: &Options) {
+        // An error is left to the job, which reads the same state.
+        if store.input.has_undated_writes()
+            && let Ok(filter) = self.key_filter(store, options)
+        {
+            store.input.limit_answer_to(filter);
+        }
     }
 
     /// Builds the filter from the prefixes and resources of `store`. It accepts objects of unknown

@@ -3,13 +3,11 @@
 use std::{path::Path, sync::Arc};
 
 use crate::{
+    base::finding::Integrity,
     base::progress::Progress,
-    error::{Cause, Error, Hint},
+    error::{Cause, Error},
     input::member::{Committed, NeededContent, Options},
-    jobs::{
-        Input, StateRead, ask,
-        reading::{input::explain_open_error, wal_findings::unapplied_wal_finding},
-    },
+    jobs::{Input, StateRead, ask, reading::input::explain_open_error},
     keyspace::{
         mvcc::{self, Past, Versions},
         schema::{Store, bucket},
@@ -23,36 +21,31 @@ pub(super) struct IndexedInput {
     pub index: Arc<Versions>,
     pub state: StateRead,
     pub committed: Committed,
-    /// This can only be true if the options ask for a salvage or for a WAL without its db, or if
-    /// the WAL beside a db file cannot be used.
+    /// This can only be true if the options accept a loss, or ask for a WAL without its db.
     may_lack_records: bool,
 }
 
 impl IndexedInput {
     /// Opens and indexes the input at `path`. A wrong checksum or missing writes are an error,
-    /// unless `reading` asks for a salvage.
+    /// unless `reading` accepts a loss.
     pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         // The checksum must be known before the state is described, so it is checked inside the
         // query, and not by `ask`.
-        let open_options = reading.with_needed_content(NeededContent::Records).without_hash_check();
+        let open_options = reading
+            .with_needed_content(NeededContent::Records)
+            .without_hash_check()
+            .accepting_loss();
         let answered = ask(path, &open_options, progress, |input| {
             let build_index = || input.complete_index(progress);
             let index = input.check_checksum_during(reading, progress, build_index)?;
-            if !reading.salvage {
-                input.refuse_checksum_damage()?;
-            }
-            let may_lack_writes = match require_all_writes(input, reading) {
-                Err(error) if !reading.salvage => return Err(error),
-                result => result.is_err(),
-            };
-
+            input.look_for_lost_revisions();
             let state = StateRead::of_query(input, reading);
+            input.require_acceptable(&state, reading)?;
+
             Ok(Self {
-                input: Input(Arc::clone(&input.0)),
+                input: Input::from(Arc::clone(&input.opened)),
                 index,
-                may_lack_records: may_lack_writes
-                    || input.has_holes()
-                    || input.has_unusable_adjacent_wal()
+                may_lack_records: state.integrity() == Integrity::Incomplete
                     || state.without_restored.is_some(),
                 state,
                 committed: input.committed(),
@@ -102,23 +95,4 @@ fn with_first_finding(error: Error) -> Error {
         Some(message) => error.with_message_prefix(message),
         None => error,
     }
-}
-
-/// Refuses an input that is known to lack writes. Damage in the WAL is accepted if it has cost no
-/// entry.
-fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
-    let is_damage_harmless = input.wal_damage().is_some_and(|lacking| lacking.0.bridged);
-    if !is_damage_harmless || input.max_lost_revision.is_some() {
-        input.require_all_entries()?;
-    }
-
-    let path = &input.located().path;
-    let findings =
-        Vec::from_iter(unapplied_wal_finding(input).into_iter().chain(input.missing_data()));
-    if !findings.is_empty() {
-        let cause = snapshot::Error::Damaged { findings };
-        return Err(Error::new(cause).at(path).hint(Hint::VerifyAndSalvage));
-    }
-
-    input.require_end_of_wal(reading)
 }

@@ -59,24 +59,27 @@ impl<T> Answered<T> {
 
 #[cfg(feature = "kube")]
 impl<T, F: IntoIterator<Item = crate::base::finding::Finding>> Answered<(T, F)> {
-    /// Moves the findings that a query has returned beside its answer into the state.
-    pub(crate) fn move_findings_to_state(self) -> Answered<T> {
+    /// Moves the findings that a query has returned beside its answer into the state, and fails
+    /// like [`ask`] if they make it incomplete.
+    pub(crate) fn move_findings_to_state(self, reading: &Options) -> Result<Answered<T>, Error> {
         let Self { answer: (answer, findings), committed, mut state } = self;
         state.add_findings(super::state::Topic::Data, findings);
-        Answered { answer, committed, state }
+        state.require_acceptable(reading)?;
+        Ok(Answered { answer, committed, state })
     }
 }
 
 /// Opens `path` and answers `query` about it. Tries again if the files change meanwhile: a
 /// running server commits only now and then, and its files do not change between two commits.
 ///
-/// The checksum of a snapshot is checked while `query` runs, and a mismatch is a finding of the
-/// answer's state. The path of a member's `snap/db` is read with the WAL beside it.
+/// The checksum of a snapshot is checked while `query` runs. The path of a member's `snap/db` is
+/// read with the WAL beside it.
 ///
 /// # Errors
 /// If the path cannot be opened, if the files changed during every attempt, or if `query` fails.
-/// Also if [`Options::moment`] is set and the opened input has later revisions, because `query`
-/// would read those.
+/// Also if the answer is not complete and [`Options::accept_loss`] is not set, and if
+/// [`Options::moment`] is set and the opened input has later revisions, because `query` would read
+/// those.
 pub fn ask<T>(
     path: &Path,
     options: &Options,
@@ -109,6 +112,7 @@ fn run_query(
         // Check before the query too, because some queries write files.
         fail_if_memory_ran_out()?;
         query(input)?;
+        input.look_for_lost_revisions();
         coverage = HistoryCoverage::read_if_requested(input, options, progress)?;
         Ok(())
     };
@@ -118,7 +122,7 @@ fn run_query(
             return run_salvaged_query(path, options, progress, query_with_coverage);
         }
 
-        let open_input = || open_cached(path, options, progress).map(Input);
+        let open_input = || open_cached(path, options, progress).map(Input::from);
         let checked_query = |input: &Input| {
             input.check_checksum_during(options, progress, || query_with_coverage(input))
         };
@@ -140,7 +144,7 @@ fn run_salvaged_query(
 ) -> Result<Answered<()>, Error> {
     let open = |options: &Options| salvage::open_or_salvage(path, options, progress);
     let mut attempt = || -> Result<_, Error> {
-        let input = Input(open_cached_with(path, options, &open)?);
+        let input = Input::from(open_cached_with(path, options, &open)?);
         let answer = query(&input);
         input.check()?;
         Ok((input, answer))
@@ -206,10 +210,12 @@ pub fn ask_about_few<T>(
     }
 
     let shallow_options = Options { depth: Depth::Small, ..options.with_adjacent_wal() };
-    let open_input = || open_cached(path, &shallow_options, progress).map(Input);
+    let open_input = || open_cached(path, &shallow_options, progress).map(Input::from);
     let checked_query = |input: &Input| {
         input.require_moment_followed(options)?;
-        input.check_checksum_during(options, progress, || query(input))
+        let answer = input.check_checksum_during(options, progress, || query(input));
+        input.look_for_lost_revisions();
+        answer
     };
     let (input, answer) = require_enough_memory(|| {
         query_with_retry(open_input, checked_query).map_err(|error| explain_open_error(path, error))
@@ -296,7 +302,9 @@ fn finish_answer<T>(
         .map_err(|error| blame_checksum(input, error))
         .map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
 
-    Ok(Answered::of(input, options, answer))
+    let answered = Answered::of(input, options, answer);
+    input.require_acceptable(&answered.state, options)?;
+    Ok(answered)
 }
 
 /// Adds the path and a hint to an error about pages or the key space, unless the error already has

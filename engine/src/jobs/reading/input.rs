@@ -5,7 +5,10 @@ mod errors;
 mod missing_data;
 mod moment;
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, OnceLock},
+};
 
 pub(crate) use self::errors::{
     archive_error_at, explain_open_error, file_changed_error, no_db_records_error,
@@ -14,6 +17,7 @@ pub(crate) use self::moment::refuse_moment;
 use super::{
     ask::add_path_and_hint,
     memory::{require_enough_memory, with_memory_watch},
+    wal_findings::missing_end_of_wal,
 };
 use crate::{
     base::finding::{Code, Finding, Purpose, Severity},
@@ -34,30 +38,41 @@ use crate::{
     keyspace::mvcc::{KeySpace, View},
     keyspace::schema::{MetaRecords, Store, bucket, meta::ConfState},
     keyspace::snapshot::accept_repairs,
-    recovery::diagnose::{find_logical_damage, truncated_wal_warning},
+    recovery::diagnose::find_logical_damage,
 };
 
 /// An opened input. Its errors contain the file's path and a hint what to do next.
 #[derive(Debug)]
-pub struct Input(pub(crate) Arc<Opened>);
+pub struct Input {
+    pub(crate) opened: Arc<Opened>,
+    /// Whether the query has none of the keys that were written in a gap of a continuous archive.
+    /// `opened` may serve other queries too.
+    is_outside_gap: OnceLock<bool>,
+}
 
 impl std::ops::Deref for Input {
     type Target = Opened;
 
     fn deref(&self) -> &Opened {
-        &self.0
+        &self.opened
     }
 }
 
 impl AsRef<Opened> for Input {
     fn as_ref(&self) -> &Opened {
-        &self.0
+        &self.opened
     }
 }
 
 impl From<Opened> for Input {
     fn from(opened: Opened) -> Self {
-        Self(opened.into())
+        Arc::new(opened).into()
+    }
+}
+
+impl From<Arc<Opened>> for Input {
+    fn from(opened: Arc<Opened>) -> Self {
+        Self { opened, is_outside_gap: OnceLock::new() }
     }
 }
 
@@ -93,7 +108,7 @@ impl Input {
         let open_options = options.for_writing_job();
         let input = require_enough_memory(|| {
             let opened = member::open_cached(path, &open_options, progress);
-            opened.map(Self).map_err(|error| explain_open_error(path, error))
+            opened.map(Self::from).map_err(|error| explain_open_error(path, error))
         })?;
 
         input.require_moment_followed(options)?;
@@ -103,7 +118,7 @@ impl Input {
 
     /// Returns the opened files.
     pub fn into_opened(self) -> Opened {
-        Arc::into_inner(self.0).expect("a question only borrows an input that stays open")
+        Arc::into_inner(self.opened).expect("a question only borrows an input that stays open")
     }
 
     /// Returns the database; for a data dir, with the WAL applied. The WAL is not applied to a
@@ -344,13 +359,10 @@ impl Input {
             .hint(Hint::GoOnTo(last_intact_index)))
     }
 
-    /// Refuses a member whose WAL was cut off, unless the caller chose the last entry. The files of
-    /// a running member are not a copy, so nothing can have cut them off.
+    /// Refuses a member whose WAL may be cut off.
     pub(crate) fn require_end_of_wal(&self, reading: &Options) -> Result<(), Error> {
-        if let Some(finding) = truncated_wal_warning(self)
+        if let Some(finding) = missing_end_of_wal(self, reading).filter(|it| it.counts(&[]))
             && let Some(report) = self.wal_replay()
-            && reading.to.is_none()
-            && !self.is_running()
         {
             let error = Error::new(Cause::Incomplete(finding.message)).at(&self.located().path);
             return Err(error.hint(Hint::GoOnTo(report.applied_to())));
@@ -438,7 +450,7 @@ impl Input {
     /// options that the member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
         if let Some(original) = self.original_with_later_revisions() {
-            return Self(Arc::clone(original)).raft_identity(reading);
+            return Self::from(Arc::clone(original)).raft_identity(reading);
         }
         if let Some(continuous_archive) = self.position_in_wal_archive() {
             return continuous_archive.identity;
@@ -490,7 +502,7 @@ impl Input {
     /// # Errors
     /// If a file changed or a byte could not be read.
     pub fn check(&self) -> Result<(), Error> {
-        self.0.check().map_err(|error| explain_open_error(&self.located().db, error))
+        self.opened.check().map_err(|error| explain_open_error(&self.located().db, error))
     }
 
     /// Publishes a file that was made from this input, after [`Input::check`].

@@ -1,5 +1,6 @@
 //! The code that all jobs share: it opens an input, runs a query on it, and describes the result.
 
+pub(super) mod acceptance;
 pub(super) mod ask;
 pub(super) mod change;
 #[cfg(feature = "kube")]

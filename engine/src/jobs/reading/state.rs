@@ -6,7 +6,7 @@ use serde::{Serializer, ser::SerializeMap as _};
 
 use super::{history_coverage::HistoryCoverage, wal_findings::wal_findings};
 use crate::{
-    base::finding::{Finding, Severity},
+    base::finding::{Code, Consequence, Exemption, Finding, Integrity, Place, Severity},
     input::datadir::dir_with_wal_of,
     input::member::{Lacking, Losses, Options, Rebuilt},
     input::replay::{self, Base},
@@ -58,6 +58,10 @@ pub struct StateRead {
     pub db_alone: bool,
     /// Ordered by topic.
     findings: Vec<(Topic, Finding)>,
+    /// Findings that count for the integrity, and that the answer describes in its own fields.
+    unlisted: Vec<Finding>,
+    /// Set by a recovery, which judges the findings of all its inputs together.
+    pub(crate) integrity_of_recovery: Option<Integrity>,
     pub(crate) applied_entry_count: Option<u64>,
     is_continuous: bool,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
@@ -69,11 +73,24 @@ impl StateRead {
     /// Describes the state that `input` was opened with. `reading` must be its options.
     pub(crate) fn of(input: &Input, reading: &Options) -> Self {
         // Only the original of a copy knows the files that were read.
-        let original = input.original_with_later_revisions().map(|it| Input(it.clone()));
-        let mut state = Self::of_files(original.as_ref().unwrap_or(input));
+        let original = input.original_with_later_revisions().map(|it| Input::from(it.clone()));
+        let mut state = Self::of_files(original.as_ref().unwrap_or(input), reading);
 
         let remarks = input.remarks().iter().chain(input.known_checksum_damage());
-        state.add_findings(Topic::Data, remarks.cloned());
+        let remarks = remarks.cloned().map(|remark| {
+            let is_about_other_keys = input.is_answer_outside_gap()
+                && remark.has_consequence(Consequence::OtherPointInTime);
+            let remark = remark.exempt(Exemption::OnlyThisDataRequested);
+            if !is_about_other_keys {
+                return remark;
+            }
+            let message = format!(
+                "none of the requested keys is affected, but for others {}",
+                remark.message
+            );
+            Finding::note(remark.code, remark.place, message).exempt(Exemption::NoWriteInGap)
+        });
+        state.add_findings(Topic::Data, remarks);
         state.note_moment(reading);
         state
     }
@@ -94,10 +111,11 @@ impl StateRead {
     }
 
     /// Like [`StateRead::of`], for a job that writes a copy of its verified input. The copy has two
-    /// valid meta pages, so only this state can tell that the last commit may be missing.
+    /// valid meta pages and no v2 store, so only this state can tell what it lacks.
     pub(crate) fn of_copied(input: &Input, reading: &Options) -> Self {
         let mut state = Self::of(input, reading);
         state.add_findings(Topic::Data, input.lost_commit());
+        state.count(input.read_v2_summary().finding());
         state
     }
 
@@ -107,7 +125,7 @@ impl StateRead {
     }
 
     /// Describes the files of `input`, with the findings about its archive and its WAL.
-    fn of_files(input: &Input) -> Self {
+    fn of_files(input: &Input, reading: &Options) -> Self {
         let mut state = Self {
             #[cfg(feature = "kube")]
             kube: super::coverage::Coverage::default(),
@@ -123,12 +141,20 @@ impl StateRead {
             db_alone: input.member_files().is_none()
                 && (input.is_from_member_dir() || dir_with_wal_of(&input.located().path).is_some()),
             findings: Vec::new(),
+            unlisted: Vec::new(),
+            integrity_of_recovery: None,
             applied_entry_count: input.applied_entry_count(),
             is_continuous: input.is_continuous_archive(),
         };
         let archive_damage = input.unpacked().into_iter().flat_map(|it| &it.checked.findings);
         state.add_findings(Topic::Archive, archive_damage.cloned());
-        state.add_findings(Topic::Wal, wal_findings(input));
+        state.add_findings(Topic::Wal, wal_findings(input, reading));
+        // A salvage is only asked to report damage, so it does that even if the WAL has all data.
+        let replaced_db = state.rebuilt.as_ref().filter(|_| reading.salvage).map(|rebuilt| {
+            Finding::damage(Code::DbDamaged, Place::File, rebuilt.to_string())
+                .exempt(Exemption::ContentVerified)
+        });
+        state.count(replaced_db);
         state
     }
 
@@ -138,9 +164,26 @@ impl StateRead {
         self.findings.splice(end..end, new.into_iter().map(|finding| (topic, finding)));
     }
 
-    /// Removes all findings, for an answer that lists them itself.
-    pub(crate) fn clear_findings(&mut self) {
+    /// Lets `findings` count for the integrity, without listing them.
+    pub(crate) fn count(&mut self, findings: impl IntoIterator<Item = Finding>) {
+        self.unlisted.extend(findings);
+    }
+
+    /// Returns whether the data that was read is complete and intact.
+    pub fn integrity(&self) -> Integrity {
+        self.integrity_of_recovery.unwrap_or_else(|| Integrity::of(self.counted_findings()))
+    }
+
+    /// Returns the findings from which the integrity follows.
+    pub(crate) fn counted_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().map(|(_, finding)| finding).chain(&self.unlisted)
+    }
+
+    /// Replaces all findings by those of an answer that lists them itself.
+    pub(crate) fn defer_to(&mut self, findings: &[Finding]) {
         self.findings.clear();
+        let exempt = |finding: &Finding| finding.clone().exempt(Exemption::OnlyFilesChecked);
+        self.unlisted = findings.iter().map(exempt).collect();
     }
 
     /// Whether the state comes from a continuous archive, which may lie in a tar or zip archive.
@@ -187,6 +230,10 @@ impl StateRead {
     ) -> Result<S::Ok, S::Error> {
         let mut json = serializer.serialize_map(None)?;
 
+        let integrity = self.integrity();
+        if !integrity.is_intact() && self.integrity_of_recovery.is_none() {
+            json.serialize_entry("integrity", &integrity)?;
+        }
         let findings = self.findings();
         if !findings.is_empty() {
             json.serialize_entry("inputFindings", &findings)?;

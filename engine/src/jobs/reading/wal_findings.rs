@@ -1,24 +1,30 @@
 //! Finds the reasons why the state of a member may lack writes that the member has made.
 
 use crate::{
-    base::finding::{Code, Finding, Place, counted},
+    base::finding::{Code, Exemption, Finding, Place, counted},
     input::{
-        member::{DbState, Opened},
+        member::{DbState, Opened, Options},
         replay::Base,
     },
     recovery::diagnose::truncated_wal_warning,
 };
 
 /// Returns all findings that an answer about `opened` must report about its WAL.
-pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
+pub(super) fn wal_findings(opened: &Opened, reading: &Options) -> Vec<Finding> {
     let findings = [
         opened.wal_damage().map(|missing_entries| missing_entries.finding()),
-        truncated_wal_warning(opened),
+        missing_end_of_wal(opened, reading),
         unapplied_wal_finding(opened),
-        missing_restored_db_finding(opened),
+        missing_restored_db_finding(opened)
+            .map(|finding| finding.exempt_if(reading.from_wal, Exemption::WalAloneRequested)),
         skipped_entries_finding(opened),
     ];
     findings.into_iter().flatten().collect()
+}
+
+/// Reports a WAL that may be cut off.
+pub(super) fn missing_end_of_wal(opened: &Opened, reading: &Options) -> Option<Finding> {
+    Some(truncated_wal_warning(opened)?.exempt_if(reading.to.is_some(), Exemption::EndWasChosen))
 }
 
 /// Reports a damaged db to which the WAL was not applied. Its keys may be readable, but they are

@@ -57,7 +57,8 @@ pub struct Options {
 impl Options {
     pub(super) fn user_facts(&self) -> UserStatedFacts {
         let Self { restored_with_bump, quota_bytes, salvage, .. } = *self;
-        UserStatedFacts { restored_with_bump, quota_bytes, salvage }
+        let has_chosen_revision = matches!(self.reading.moment, Some(member::Moment::Revision(_)));
+        UserStatedFacts { restored_with_bump, quota_bytes, salvage, has_chosen_revision }
     }
 
     /// Takes the WAL dirs from the `manifests` whose data dirs are among `paths`, unless

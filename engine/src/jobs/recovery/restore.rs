@@ -19,7 +19,7 @@ pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning}
 pub(crate) use self::repeated::ReplacedMember;
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Code, Consequence, Finding, Place},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::Owner,
@@ -120,9 +120,8 @@ pub struct Restored {
     pub db_bytes: u64,
     /// By how much the revision was raised.
     pub bump_revision: u64,
-    /// Whether the data may not be what the caller needs: an unused file or an earlier timeline of
-    /// the input has writes that it lacks, the input's newest meta page is torn, or the CORRUPT
-    /// alarm is active. `findings` says which.
+    /// Whether the [integrity](StateRead::integrity) of `state` is anything but intact. `findings`
+    /// says why.
     #[serde(skip)]
     pub is_suspect: bool,
     /// The token that the member ids were computed from.
@@ -177,7 +176,8 @@ pub struct OrphanLeases {
 /// # Errors
 /// If the input is damaged, cannot be read or changes meanwhile, if the options do not describe a
 /// valid cluster or ask for something that the input does not contain, or if a data dir cannot be
-/// created. [`verify`](crate::jobs::backup::verify::verify) lists what is damaged.
+/// created. [`verify`](crate::jobs::backup::verify::verify) lists what is damaged. Also if the data
+/// dirs may lack writes or have wrong values, unless [`member::Options::accept_loss`] is set.
 pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
     let leave_plan_unchanged = |_: &Input, _: &mut Plan| ();
     restore_with_adjusted_plan(path, options, progress, leave_plan_unchanged)
@@ -203,17 +203,22 @@ pub(super) fn restore_with_adjusted_plan(
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 
         // An unpacked input may become the new db, so it is read first.
-        let has_corrupt_alarm = has_corrupt_alarm(input);
         let lost_commit = input.lost_commit();
+        input.limit_answer_to(|key| plan.contents.keys.chooses(key));
+        let mut state = StateRead::of(input, &options.reading);
+        state.count(lost_commit.clone());
+        state.count(input.read_v2_summary().finding());
+        state.count(corrupt_alarm(input).filter(|_| !plan.contents.clear_alarms));
+        state.count(writes_left_behind(input, &unused_file_warnings, &reading));
+        state.require_acceptable_copy(&reading)?;
 
         adjust_plan(input, &mut plan);
         let mut restored =
             restore_opened_input(input, &plan, options, &KnownInputFacts::default(), progress)?;
+        restored.is_suspect = !state.integrity().is_intact();
+        restored.state = state;
 
         add_input_findings(&mut restored, input, options, unused_file_warnings);
-        restored.is_suspect = (has_corrupt_alarm && !plan.contents.clear_alarms)
-            || lost_commit.is_some()
-            || leaves_writes_behind(&restored, input, &reading);
         let is_new = |lost: &Finding| restored.findings.iter().all(|it| it.code != lost.code);
         if let Some(lost) = lost_commit.filter(is_new) {
             restored.findings.push(Finding::warning(lost.code, lost.place, lost.message));
@@ -287,22 +292,30 @@ fn add_input_findings(
     restored.findings.extend(unused_file_warnings);
 }
 
-/// Whether the CORRUPT alarm is active. Unreadable alarms count as none, because the verification
+/// Reports an active CORRUPT alarm. Unreadable alarms count as none, because the verification
 /// refuses such a db.
-fn has_corrupt_alarm(input: &Input) -> bool {
-    let alarms = input.db().ok().and_then(|db| small::alarms(&Store::new(db)).ok());
-    alarms.is_some_and(|it| it.records.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt))
+fn corrupt_alarm(input: &Input) -> Option<Finding> {
+    let alarms = small::alarms(&Store::new(input.db().ok()?)).ok()?;
+    let is_active = alarms.records.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt);
+    let message = "the CORRUPT alarm is active, so the members of the cluster had different data";
+    is_active.then(|| Finding::warning(Code::Corrupt, Place::File, message))
 }
 
-/// Whether the input has writes outside the restored data that nobody has chosen to give up.
-fn leaves_writes_behind(restored: &Restored, input: &Input, reading: &member::Options) -> bool {
-    let warns_of = |code| {
-        restored.findings.iter().any(|it| it.code == code && it.severity == Severity::Warning)
-    };
-    let has_chosen_moment = reading.moment.is_some();
-    !has_chosen_moment
-        && (warns_of(Code::StrayData)
-            || (warns_of(Code::ArchiveHistory) && input.follows_timeline_without_restore(reading)))
+/// Reports the writes outside the restored data that nobody has chosen to give up. A restore has
+/// given up an earlier timeline, and a caller who names a moment gives up everything else.
+fn writes_left_behind(
+    input: &Input,
+    unused_file_warnings: &[Finding],
+    reading: &member::Options,
+) -> Vec<Finding> {
+    if reading.moment.is_some() {
+        return Vec::new();
+    }
+    let is_elsewhere = |finding: &&Finding| finding.has_consequence(Consequence::WritesElsewhere);
+    let of_earlier_timelines = input.remarks().iter().filter(is_elsewhere);
+    let of_earlier_timelines =
+        of_earlier_timelines.filter(|_| input.follows_timeline_without_restore(reading));
+    unused_file_warnings.iter().filter(is_elsewhere).chain(of_earlier_timelines).cloned().collect()
 }
 
 /// What the caller has found out about the input already.

@@ -72,16 +72,17 @@ impl<T> Part<T> {
 impl<T> Summary<T> {
     pub(super) fn new(input: &Input, reading: &Options, facts: &Facts<'_>, shown: T) -> Self {
         let damage = facts.count(Severity::Damage);
+        let state = StateRead::of(input, reading);
         let file_verdict = if damage > 0 { "damaged" } else { "sound" };
         Self {
             shown,
             verdict: facts.verdict.map_or(file_verdict, Verdict::as_str),
-            sound: facts.is_sound(),
+            sound: facts.is_sound() && state.integrity().is_intact(),
             findings: facts.findings.len(),
             damage,
             sha256: facts.files.first().map(|file| file.sha256.to_string()).unwrap_or_default(),
             committed: input.committed(),
-            state: StateRead::of(input, reading),
+            state,
         }
     }
 }

@@ -109,7 +109,7 @@ pub fn deletion(
 ) -> Result<Option<Deletion>, Error> {
     let reading =
         Options { depth: Depth::Small, ..reading.with_needed_content(NeededContent::Records) };
-    let found = ask(path, &reading.without_hash_check(), progress, |input| {
+    let found = ask(path, &reading.without_hash_check().accepting_loss(), progress, |input| {
         let Some(report) = input.wal_replay() else { return Ok(None) };
         if !wal_mentions_keys(input, which) {
             return Ok(None);

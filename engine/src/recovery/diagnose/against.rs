@@ -74,9 +74,9 @@ impl Against {
 }
 
 #[derive(Default)]
-struct WalComparisonOutcome {
+pub(super) struct WalComparisonOutcome {
     /// `None` if the comparison gave no result.
-    differences: Option<Against>,
+    pub differences: Option<Against>,
     /// `None` if the comparison covered no record of the db file.
     compared_records: Option<WalComparison>,
 }
@@ -159,7 +159,7 @@ fn compare_with_damaged_wal(
 ///
 /// Ignores the entries before the last `--force-new-cluster`, and those that reuse a discarded
 /// index: etcd skips them if its db has already reached that index.
-fn check_logged_writes(
+pub(super) fn check_logged_writes(
     opened: &Opened,
     replay: &Report,
 ) -> Result<WalComparisonOutcome, AgainstError> {

@@ -24,6 +24,7 @@ mod in_the_way;
 mod key_differences;
 mod leftovers;
 mod logical_damage;
+mod lost_revisions;
 mod machine;
 mod member;
 mod membership;
@@ -47,6 +48,7 @@ pub(crate) use file_checks::{
 };
 pub(crate) use leftovers::unused_data_warnings;
 pub(crate) use logical_damage::find_logical_damage;
+pub(crate) use lost_revisions::find_lost_revisions;
 pub use member::{diagnose, log_findings};
 pub use permissions::MissingPermission;
 #[cfg(feature = "kube")]

@@ -11,8 +11,9 @@ use super::{
     unusable_db::wal_only_summary,
 };
 use crate::{
-    base::finding::{Code, Finding, Severity, counted},
+    base::finding::{Code, Consequence, Exemption, Finding, counted},
     formats::wal::{self, LogEnd, SEGMENT_BYTES, records},
+    input::datadir,
     input::member::Opened,
 };
 
@@ -25,15 +26,13 @@ pub(crate) fn truncated_wal_warning(opened: &Opened) -> Option<Finding> {
 
     let mut diagnosis = DiagnosisBuilder::healthy();
     check_end_of_wal(opened, &mut diagnosis);
-    diagnosis.findings.into_iter().find(|finding| {
-        finding.severity == Severity::Warning
-            && matches!(finding.code, Code::TornWal | Code::NextSegmentMissing)
-    })
+    diagnosis.findings.into_iter().find(|it| it.has_consequence(Consequence::LaterWritesMissing))
 }
 
 /// Reports the signs that an undamaged WAL may lack its end: a torn last record, a full segment
 /// without a successor, or a segment that is shorter than etcd allocates it.
 pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
+    let earlier_findings = diagnosis.findings.len();
     match opened.wal().and_then(|wal| wal.end.as_ref()) {
         Some(LogEnd::Torn(position)) => report_torn_write(opened, position, diagnosis),
         Some(LogEnd::Clean(_)) if has_begun_next_segment(opened) => {}
@@ -43,6 +42,47 @@ pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder
         Some(LogEnd::Clean(position)) => check_segment_size(opened, position, diagnosis),
         Some(LogEnd::Damaged(..)) | None => {}
     }
+
+    // The files of a running member are not a copy, so nothing can have cut them off.
+    let is_running = || opened.member_files().and_then(datadir::is_running) == Some(true);
+    let signs = diagnosis.findings.split_off(earlier_findings).into_iter();
+    diagnosis
+        .findings
+        .extend(signs.map(|it| it.exempt_if(is_running(), Exemption::StillBeingWritten)));
+}
+
+/// Returns the index of the last entry that the member has written to its WAL, if the files show
+/// that nothing came after it. Earlier parts of the WAL may be damaged.
+pub(super) fn provable_last_index(opened: &Opened) -> Option<u64> {
+    let raft_files = opened.raft_files()?;
+    let (log, last_segment) = (raft_files.as_log(), raft_files.segments().pop()?);
+    let last_snapshot_index = log.snapshots.iter().map(|snapshot| snapshot.index()).max();
+    let last_intact_index = log.last_index().max(last_snapshot_index).unwrap_or_default();
+
+    let (end, last_index) = match (&log.behind, &log.end) {
+        (Some(rest), _) if rest.ends_damaged || is_out_of_order(&rest.entries) => return None,
+        (Some(rest), _) => (rest.end, rest.last_index().unwrap_or(last_intact_index)),
+        (None, LogEnd::Clean(end) | LogEnd::Torn(end)) => (*end, last_intact_index),
+        (None, LogEnd::Damaged(end, _)) => {
+            (*end, last_intact_index + u64::from(log.last_damaged? == wal::Kind::ENTRY))
+        }
+    };
+
+    // In a file that was cut off, a partial record may have been complete.
+    let rest = last_segment.bytes.get(usize::try_from(end.offset).ok()?..)?;
+    let is_end_visible = truncated_segment_size(opened, &end).is_none()
+        || (rest.len() >= size_of::<u64>() && rest.iter().all(|byte| *byte == 0));
+    let is_last_segment = end.segment == last_segment.name && end.offset < SEGMENT_BYTES;
+    let has_all_committed =
+        opened.highest_committed_index().is_none_or(|index| index <= last_index);
+    (is_end_visible && is_last_segment && has_all_committed).then_some(last_index)
+}
+
+/// Whether one of `entries` comes after the last one in the raft log, as when pages have changed
+/// places. Only an entry of a later term can replace others.
+fn is_out_of_order(entries: &[wal::LoggedEntry<'_>]) -> bool {
+    let position = |logged: &wal::LoggedEntry<'_>| (logged.entry.term, logged.entry.index);
+    entries.iter().map(position).max() > entries.last().map(position)
 }
 
 /// The files that etcd allocates in advance for its next segment.

@@ -10,7 +10,7 @@ use super::{
     wal_end::check_end_of_wal,
 };
 use crate::{
-    base::finding::{Code, Finding, counted},
+    base::finding::{Code, Exemption, Finding, Place, counted},
     formats::wal::LogEnd,
     input::member::{DbState, Lacking, NotReplayed, Opened},
     input::replay::{Base, BootError, Error, Line, RaftFiles, Report},
@@ -354,7 +354,8 @@ fn check_missing_start_of_wal(opened: &Opened, replay: &Report, diagnosis: &mut 
     let message = format!(
         "{cause}. The db contains the entries up to {db_index}, and the WAL contains the rest"
     );
-    diagnosis.add_damage(Verdict::Recoverable, Code::WalPurged, message);
+    let finding = Finding::damage(Code::WalPurged, Place::File, message);
+    diagnosis.add(Verdict::Recoverable, finding.exempt(Exemption::NoEntryLost));
 }
 
 /// Returns the index of the newest raft snapshot that the WAL records, if there is no intact file

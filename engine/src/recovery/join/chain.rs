@@ -188,10 +188,8 @@ impl EntryCandidate<'_> {
         is_same_entry && is_consecutive && !next.is_separated_by_damage_from(self.wal_entry)
     }
 
-    /// Whether this entry has a higher term, or the same term and the only verified checksum.
+    /// Whether this entry has a higher term, and so has replaced `other`.
     fn is_better_than(&self, other: &Self) -> bool {
-        let rank =
-            |wal_entry: &WalEntry<'_>| (wal_entry.entry.term, wal_entry.is_checksum_verified);
-        rank(self.wal_entry) > rank(other.wal_entry)
+        self.wal_entry.entry.term > other.wal_entry.entry.term
     }
 }

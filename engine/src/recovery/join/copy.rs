@@ -42,13 +42,11 @@ pub(super) struct WalEntry<'a> {
     /// Number of damaged ranges before it that may hide entries. Between two entries with the same
     /// count, no entry was replaced unseen.
     pub damaged_ranges_before: u32,
-    /// False for the first record after damage, whose checksum lacks its initial value.
-    pub is_checksum_verified: bool,
 }
 
 impl<'a> WalEntry<'a> {
     fn before_any_damage(entry: EntryRef<'a>) -> Self {
-        Self { entry, damaged_ranges_before: 0, is_checksum_verified: true }
+        Self { entry, damaged_ranges_before: 0 }
     }
 
     pub fn is_separated_by_damage_from(&self, other: &WalEntry<'_>) -> bool {
@@ -139,22 +137,15 @@ impl<'a> ReadableCopy<'a> {
         let mut gaps = after_damage.gaps.iter().peekable();
         let mut damaged_ranges_before = 0;
         for (position, wal_entry) in after_damage.entries.iter().enumerate() {
-            let mut is_checksum_verified = true;
             while let Some(gap) = gaps.next_if(|gap| gap.entries_before <= position) {
                 let may_hide_entries = gap.lost.is_none_or(|lost_entry_count| lost_entry_count > 0);
                 if may_hide_entries {
                     damaged_ranges_before += 1;
                 }
-                let is_first_after_gap = gap.to.offset == wal_entry.offset;
-                is_checksum_verified = !is_first_after_gap;
             }
 
             let entry = wal_entry.entry;
-            self.truncate_and_append(WalEntry {
-                entry,
-                damaged_ranges_before,
-                is_checksum_verified,
-            });
+            self.truncate_and_append(WalEntry { entry, damaged_ranges_before });
         }
     }
 

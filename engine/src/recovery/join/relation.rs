@@ -150,10 +150,7 @@ impl CopyRelation {
             // Each member writes the entries of term 1 itself.
             let are_both_bootstrap_entries =
                 left.entry.term.max(right.entry.term) <= BOOTSTRAP_TERM;
-            if !are_both_bootstrap_entries
-                && left.is_checksum_verified
-                && right.is_checksum_verified
-            {
+            if !are_both_bootstrap_entries {
                 let are_both_known_committed = Some(left.entry.index) <= committed_in_both
                     && !left_copy.may_be_overwritten_unseen(left)
                     && !right_copy.may_be_overwritten_unseen(right);

@@ -45,11 +45,7 @@ fn copy_of_member(member_id: u64, db_sketch: &str, wal_sketch: &str) -> Readable
     let entries = sketch::entries(FIRST_WAL_INDEX, wal_sketch);
     for (entry, index_without_gaps) in entries.into_iter().zip(FIRST_WAL_INDEX..) {
         let damaged_ranges_before = (entry.index - index_without_gaps) as u32;
-        copy.wal_entries.push(WalEntry {
-            entry,
-            damaged_ranges_before,
-            is_checksum_verified: true,
-        });
+        copy.wal_entries.push(WalEntry { entry, damaged_ranges_before });
     }
     copy
 }

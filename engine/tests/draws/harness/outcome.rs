@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf};
 
 use etcdsnap_engine::{
     Error,
+    finding::Code,
     jobs::{doctor::Options, recover::Found},
     progress::Silent,
 };
@@ -17,10 +18,17 @@ pub type Find<'f> = &'f (dyn Fn(&[PathBuf], &Options) -> Result<Found, Error> + 
 pub struct Outcome(pub Result<Found, Error>);
 
 impl Outcome {
-    /// 0 for a whole state, 1 for another state, and 2 for none.
+    /// 0 for a state with every write of the inputs, 1 for another state, and 2 for none. A draw may
+    /// leave out most members. That alone does not count here, so such a state is judged strictly too.
     pub fn exit(&self) -> usize {
         let recovery = self.0.as_ref().ok().and_then(|found| found.answer.recovery.as_ref());
-        recovery.map_or(2, |recovery| usize::from(!recovery.is_whole()))
+        recovery.map_or(2, |recovery| {
+            let only_lacks_members =
+                matches!(&recovery.omissions[..], [only] if only.code == Code::NoMajority);
+            usize::from(
+                !(recovery.is_whole() || only_lacks_members && recovery.is_complete_and_intact()),
+            )
+        })
     }
 
     /// The revision of the new cluster.

@@ -66,6 +66,7 @@ struct Run<'r> {
 /// Judges `find`. Each call of it stays on one thread.
 pub fn run(checks: Checks, find: Find<'_>) -> Tally {
     let mut options = Options::default();
+    options.reading.accept_loss = true;
     // As the program does. Reading would copy 64 MB for each log.
     options.reading.access = FaultGuard::install().map_or(Access::Read, Access::Map);
     let sound = tempfile::tempdir().unwrap();

@@ -303,6 +303,10 @@ fn a_sector_of_zeros_is_torn_in_the_newest_segment_and_records_behind_it_are_fou
             if behind.len() < 2 {
                 continue;
             }
+            // The first entry is only proven by the checksum in the header of the record before it.
+            let previous = sample.records.iter().rfind(|made| hit(made)).unwrap();
+            let has_checksum_before = behind[0].segment != segment || previous.data <= zeroed.start;
+            let behind = &behind[usize::from(behind[0].index.is_some() && !has_checksum_before)..];
             let found = log.behind.as_ref().unwrap_or_else(|| panic!("{what}"));
             assert_eq!(found.records as usize, behind.len(), "{what}, {lost} lost");
             assert_eq!(
@@ -383,7 +387,8 @@ fn another_members_records_are_not_behind() {
         let log = read(&segments);
         let found = log.behind.as_ref().map_or(0, |behind| behind.entries.len());
         let expected = records.iter().filter(|made| made.start > record.start).count();
-        assert_eq!(found, if expected == 1 { 0 } else { expected }, "{record:?}");
+        // No checksum is left that proves the first of them.
+        assert_eq!(found, expected.saturating_sub(1), "{record:?}");
     }
 }
 

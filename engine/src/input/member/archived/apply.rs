@@ -142,6 +142,10 @@ impl ReplayStart {
             last_entry_time: None,
             next_entry_time: None,
             includes_all_commits_before: earliest_snapshot_time,
+            was_archiver_stopped: goal
+                .time()
+                .is_some_and(|time| self.archiver_clock_jumps.was_briefly_stopped_at(time)),
+            undated_writes: Arc::default(),
             damage: None,
             backwards_clock_warning: None,
             archiver_runs: Arc::from([self.archiver_run.clone()]),
@@ -361,6 +365,7 @@ impl EntryReplayer<'_> {
         written: TimeWindow,
     ) -> Result<(), Error> {
         let decoded = Decoded::new(entry.kind, entry.data);
+        let earlier_records = state.keys().new_records().len();
         state
             .apply(entry.index, entry.term, &decoded)
             .map_err(|error| self.start.replay_error(error))?;
@@ -368,6 +373,11 @@ impl EntryReplayer<'_> {
         let revision = state.keys().revision();
         if revision != self.position.revision {
             self.record_revision_time(revision, written);
+        }
+
+        if self.goal.time().is_some_and(|time| self.position.is_undated(written, time)) {
+            let records = &state.keys().new_records()[earlier_records..];
+            Arc::make_mut(&mut self.position.undated_writes).add_replayed(records);
         }
 
         self.position.index = entry.index;

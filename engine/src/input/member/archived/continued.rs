@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{Moment, ReplayGoal, choose::ReplayedSnapshot, findings::warning};
 use crate::{
-    base::finding::{Code, Finding, Place, Severity},
+    base::finding::{Code, Exemption, Finding, Place, Severity},
     base::progress::Progress,
     input::archive::UnappliedSource,
     input::continuous::WalArchiverRun,
@@ -104,6 +104,14 @@ fn continue_with_wal(
     let highest_lost_revision = archive_state.max_lost_revision;
     let mut opened = archive_state.continued(wal_dir, options, progress)?;
 
+    // A gap within the archive stays, because the WAL only adds entries after its end.
+    let has_undated_revisions =
+        opened.position_in_wal_archive().is_some_and(|it| it.undated_writes.revisions.is_some());
+    if opened.wal_replay().is_some() && !has_undated_revisions {
+        let exempt = |remark: Finding| remark.exempt(Exemption::WalContinuesArchive);
+        opened.remarks = opened.remarks.into_iter().map(exempt).collect();
+    }
+
     if opened.position_in_wal_archive().is_some_and(|archived| archived.wal_may_overshoot) {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";
@@ -134,14 +142,7 @@ fn downgrade_loss_to_warning(opened: &mut Opened) {
 /// revision or index, or else the last index that the names of the WAL chunks show.
 fn wal_covers_loss(opened: &Opened, options: &Options) -> Result<bool, Error> {
     let Some(wal_replay) = opened.wal_replay() else { return Ok(false) };
-    let Some(newest_run) = opened.archiver_runs().last() else { return Ok(false) };
-
-    let archive_error = |error| Error::from_archive_error(&newest_run.path, error);
-    let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
-    let last_chunk =
-        newest_run.last_log_file(&contents, &options.unpacking).map_err(archive_error)?;
-    let index_in_last_dir_name = contents.wal_dir_starts.last().copied();
-    let last_archived_index = last_chunk.map(|chunk| chunk.end.index).max(index_in_last_dir_name);
+    let last_archived_index = opened.last_archived_index(options)?;
 
     let reached_revision = opened.known_current_revision();
     if let Some(Moment::Revision(wanted_revision)) = options.moment
@@ -153,4 +154,18 @@ fn wal_covers_loss(opened: &Opened, options: &Options) -> Result<bool, Error> {
     let requested_index = options.to;
     let needed_index = requested_index.or(last_archived_index);
     Ok(needed_index.is_some_and(|index| wal_replay.applied_to() >= index))
+}
+
+impl Opened {
+    /// Returns the last raft index that the names of the WAL chunks of a continuous archive show,
+    /// or `None` for any other input.
+    pub(crate) fn last_archived_index(&self, options: &Options) -> Result<Option<u64>, Error> {
+        let Some(newest_run) = self.archiver_runs().last() else { return Ok(None) };
+        let archive_error = |error| Error::from_archive_error(&newest_run.path, error);
+        let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
+        let last_chunk =
+            newest_run.last_log_file(&contents, &options.unpacking).map_err(archive_error)?;
+        let index_in_last_dir_name = contents.wal_dir_starts.last().copied();
+        Ok(last_chunk.map(|chunk| chunk.end.index).max(index_in_last_dir_name))
+    }
 }

@@ -1,24 +1,23 @@
 //! Says which point in time was read, and how close it is to the requested one.
 
-use std::time::Duration;
-
-use super::{ArchivePosition, Moment, ReplayGoal, ReplayStart, position::TimeWindow};
+use super::{
+    ArchivePosition, Moment, ReplayGoal, ReplayStart, choose::ReplayedSnapshot, gap::UndatedWrites,
+    position::TimeWindow,
+};
 use crate::{
-    base::finding::{Code, Finding, Place, counted},
+    base::finding::{Code, Exemption, Finding, Place, counted},
+    base::progress::Progress,
     base::time::Time,
     input::continuous::WalArchiverRun,
+    input::member::{Error, Options},
 };
 
-/// A state that may be further from the requested time gets a warning.
-const TIME_TOLERANCE: Duration = Duration::from_secs(2);
-
-/// Returns a note about the position that was reached. Another finding follows if damage, the
-/// archiver's clock or a gap may have kept the replay from its goal.
+/// Returns a note about the position that was reached. Another finding follows if damage or the
+/// archiver's clock may have kept the replay from its goal.
 pub(super) fn describe_replay(
     start: &ReplayStart,
     position: &ArchivePosition,
     goal: ReplayGoal,
-    archiver_runs: &[WalArchiverRun],
 ) -> Vec<Finding> {
     let mut findings = vec![position_note(start, position)];
 
@@ -32,12 +31,42 @@ pub(super) fn describe_replay(
         && goal.time().is_some()
     {
         findings.push(warning(Code::ArchiveClock, message.clone()));
-    } else if goal.index.is_none() {
-        let is_newest_run = archiver_runs.last() == Some(&start.archiver_run);
-        let gap = describe_gap_to_goal(position, goal, is_newest_run);
-        findings.extend(gap.map(|message| warning(Code::ArchiveGap, message)));
     }
     findings
+}
+
+/// Warns if a gap of the archive may have kept the replay from its goal, and records the writes in
+/// that gap in the position.
+pub(super) fn report_gap(
+    replayed: &mut ReplayedSnapshot,
+    goal: ReplayGoal,
+    archiver_runs: &[WalArchiverRun],
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<Finding>, Error> {
+    let is_newest_run = archiver_runs.last() == Some(&replayed.start.archiver_run);
+    let is_gap_the_limit = goal.index.is_none() && replayed.position.damage.is_none();
+    let gap = describe_gap_to_goal(&replayed.position, goal, is_newest_run);
+    let Some(mut message) = gap.filter(|_| is_gap_the_limit) else { return Ok(None) };
+
+    let writes = match goal.time() {
+        Some(time) => UndatedWrites::around(time, replayed, archiver_runs, options, progress)?,
+        None => UndatedWrites { may_have_more: true, ..UndatedWrites::default() },
+    };
+    match writes.revisions {
+        Some((first, last)) if first == last => {
+            message += &format!("; the time of revision {first} is not known more precisely");
+        }
+        Some((first, last)) => {
+            message +=
+                &format!("; the times of revisions {first} to {last} are not known more precisely");
+        }
+        None => {}
+    }
+    let finding =
+        warning(Code::ArchiveGap, message).exempt_if(writes.is_empty(), Exemption::NoWriteInGap);
+    replayed.position.undated_writes = writes.into();
+    Ok(Some(finding))
 }
 
 fn position_note(start: &ReplayStart, position: &ArchivePosition) -> Finding {
@@ -56,7 +85,7 @@ fn position_note(start: &ReplayStart, position: &ArchivePosition) -> Finding {
 }
 
 /// Says how the state may differ from the requested time, or from the newest data. Returns `None`
-/// if it is within [`TIME_TOLERANCE`], or the goal is a revision.
+/// if it is close enough, or the goal is a revision.
 fn describe_gap_to_goal(
     position: &ArchivePosition,
     goal: ReplayGoal,
@@ -73,7 +102,7 @@ fn describe_gap_to_goal(
     let requested_time = goal.time()?;
     if matches!(goal.point_in_time, Some(Moment::At(_)))
         && let Some(last_entry) = position.last_entry_time
-        && last_entry.latest.since(requested_time) > TIME_TOLERANCE
+        && position.is_undated(last_entry, requested_time)
     {
         return Some(format!(
             "the result may include writes made after {requested_time}: the last applied WAL entries were written {}",
@@ -81,7 +110,9 @@ fn describe_gap_to_goal(
         ));
     }
 
-    if requested_time.since(includes_all_commits_before) <= TIME_TOLERANCE {
+    let is_next_entry_undated =
+        position.next_entry_time.is_some_and(|it| position.is_undated(it, requested_time));
+    if !position.falls_short_of(requested_time) && !is_next_entry_undated {
         return None;
     }
     Some(match position.next_entry_time {

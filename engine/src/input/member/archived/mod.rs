@@ -6,7 +6,8 @@
 //! revisions and raft indexes.
 //!
 //! `open` leads through the steps. `choose` finds the base, `apply` replays the entries, and
-//! `findings` says how close the `position` came to the `goal`. `history` joins many such states
+//! `findings` says how close the `position` came to the `goal`, and `gap` which writes that leaves in
+//! doubt. `history` joins many such states
 //! for the jobs that list `changes`. `continued` goes on with a WAL, and `earlier` names the
 //! timelines that the state does not come from. `run_log` and `runs` give a recovery the rest of
 //! the archive.
@@ -17,6 +18,7 @@ mod choose;
 mod continued;
 mod earlier;
 mod findings;
+mod gap;
 mod goal;
 mod history;
 mod open;

@@ -7,7 +7,7 @@ use super::{
     choose::{BaseSnapshotChooser, ReplayedSnapshot},
     continued::WalDecision,
     earlier::describe_earlier_timelines,
-    findings::{describe_replay, warning},
+    findings::{describe_replay, report_gap, warning},
     history::merge_key_history,
 };
 use crate::{
@@ -48,7 +48,8 @@ pub(in crate::input::member) fn open_point_in_time(
         progress,
     };
     let mut replayed = chooser.replay_from_nearest_base(&mut remarks)?;
-    remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &archiver_runs));
+    remarks.extend(describe_replay(&replayed.start, &replayed.position, goal));
+    remarks.extend(report_gap(&mut replayed, goal, &archiver_runs, options, progress)?);
     let wal_decision = WalDecision::decide(&mut replayed, goal, &archiver_runs, options)?;
 
     if let Some(mut wanted_history) = options.job.wanted_key_history.clone() {

@@ -1,12 +1,15 @@
 //! How far the replay of a continuous archive has come, and when its revisions were written.
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use super::{Moment, changes::MergedKeyHistory};
+use super::{Moment, changes::MergedKeyHistory, gap::UndatedWrites};
 use crate::{
     base::time::Time,
     input::{continuous::WalArchiverRun, datadir::RaftIdentity},
 };
+
+/// A state that may be further from the requested time gets a warning.
+const TIME_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// The bounds of the time at which something was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +48,10 @@ pub(crate) struct ArchivePosition {
     pub(super) next_entry_time: Option<TimeWindow>,
     /// No later entry was committed before this time.
     pub(super) includes_all_commits_before: Time,
+    /// Whether the requested time lies in a short pause between two archivers.
+    pub(super) was_archiver_stopped: bool,
+    /// The writes that may lie on either side of the requested time.
+    pub undated_writes: Arc<UndatedWrites>,
     /// The damage that ended the replay before its goal.
     pub damage: Option<String>,
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
@@ -57,6 +64,17 @@ pub(crate) struct ArchivePosition {
 }
 
 impl ArchivePosition {
+    /// Whether it is unknown on which side of the requested `time` a write in `window` lies. The
+    /// short interval at which a running archiver looks at the WAL does not count.
+    pub(super) fn is_undated(&self, window: TimeWindow, time: Time) -> bool {
+        let is_wide = window.latest.since(window.earliest) > TIME_TOLERANCE;
+        (window.earliest..window.latest).contains(&time) && (is_wide || self.was_archiver_stopped)
+    }
+    /// Whether commits from clearly before `time` may be missing.
+    pub(super) fn falls_short_of(&self, time: Time) -> bool {
+        time.since(self.includes_all_commits_before) > TIME_TOLERANCE
+    }
+
     /// Returns the newest revision that was certainly written by `time`, which must not be before
     /// the base.
     pub fn last_revision_written_by(&self, time: Time) -> i64 {

@@ -103,7 +103,11 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
 }
 
 /// Whether `put` has the key of `kv`, and either has its value or keeps the old one.
-fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, encoding: ValueEncoding) -> bool {
+pub(crate) fn may_have_written(
+    put: &PutRequest,
+    kv: &KeyValueRef<'_>,
+    encoding: ValueEncoding,
+) -> bool {
     put.key == kv.key && (put.ignore_value || encoding.decode(kv.value).matches_bytes(&put.value))
 }
 

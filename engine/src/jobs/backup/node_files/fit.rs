@@ -54,7 +54,7 @@ impl NodeFiles {
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
         let Some(keys) = Keys::in_files(self) else { return Ok(Vec::new()) };
-        Ok(ask(path, &reading.without_hash_check(), progress, |input| {
+        Ok(ask(path, &reading.without_hash_check().accepting_loss(), progress, |input| {
             keys.compare(input, None, progress)
         })?
         .answer)

@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use super::UNUSED_FILES_CHECK;
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Code, Finding, Integrity, Severity},
     base::limits::Limits,
     base::os::FlattenedError,
     base::progress::Progress,
@@ -273,6 +273,16 @@ pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verifi
     check_delta_snapshots(input, verification);
     check_unread_parts(input, verification);
     check_marks(input, verification);
+
+    // Whatever has no check of its own still counts.
+    let lost_commit = input.lost_commit();
+    let is_unreported = |finding: &&Finding| {
+        !Integrity::of_files([*finding]).is_intact()
+            && verification.findings.iter().all(|it| it.code != finding.code)
+    };
+    let unreported =
+        Vec::from_iter(input.remarks().iter().chain(&lost_commit).filter(is_unreported).cloned());
+    verification.add_findings_outside_checks(unreported);
 }
 
 /// Reports that the data was salvaged, which is damage, or that it was redacted.

@@ -155,7 +155,8 @@ pub(super) fn with_page_map<T>(
     progress: &dyn Progress,
     query: impl Fn(&Db<'_>, &PageMap) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    let db_only = Options { no_wal: true, any_program: true, ..reading.without_salvage() };
+    let db_only =
+        Options { no_wal: true, any_program: true, accept_loss: true, ..reading.without_salvage() };
     ask(path, &db_only, progress, |input: &Input| match input.database() {
         Ok(db) => query(&db, &PageMap::read(&db, progress)?),
         Err(error) => {

@@ -4,7 +4,7 @@ use serde::{Serialize, Serializer};
 
 use super::judged::VerifiedDb;
 use crate::{
-    base::finding::{Code, Finding, Severity, by_cause},
+    base::finding::{Consequence, Exemption, Finding, Integrity, by_cause},
     base::ids::ClusterId,
     forensics::salvage::{DamagedRecord, Doubtful, Report},
     input::member::Committed,
@@ -23,6 +23,8 @@ pub struct Salvaged {
     pub kind: &'static str,
     /// Whether nothing is lost, doubtful or damaged.
     pub whole: bool,
+    /// Whether the output is complete and intact. Only then is it `whole`.
+    pub integrity: Integrity,
     /// Latest revision of the saved store.
     pub revision: i64,
     /// Revision of the last compaction; −1 if the history was never compacted.
@@ -145,12 +147,12 @@ impl Salvaged {
             Committed { entries_uncommitted: 0, revision_committed: Some(verified.revision) };
         let findings: Vec<Finding> =
             verified.findings.into_iter().chain(created.findings).collect();
-        let is_damaged = findings.iter().any(|finding| finding.severity == Severity::Damage);
 
         let mut salvaged = Self {
             output,
             kind: created.kind,
             whole: false,
+            integrity: Integrity::given(&[Exemption::DamageIsExpected], &findings),
             revision,
             compact_revision,
             source_compact_revision: verified.report.compact_revision,
@@ -168,7 +170,10 @@ impl Salvaged {
             planned: created.planned,
             findings,
         };
-        salvaged.whole = salvaged.is_all_there() && !is_damaged;
+        if !salvaged.is_all_there() {
+            salvaged.integrity = Integrity::Incomplete;
+        }
+        salvaged.whole = salvaged.integrity.is_intact();
         salvaged
     }
 
@@ -179,9 +184,12 @@ impl Salvaged {
             && self.doubtful.is_empty()
             && self.wal.not_applied.is_none()
             && self.wal.records_supplied == 0
-            && !self
-                .findings
-                .iter()
-                .any(|it| matches!(it.code, Code::NoIntactCopy | Code::NotSettled | Code::Digest))
+            && self.findings.iter().flat_map(Finding::consequences).all(is_copied_damage)
     }
+}
+
+/// Whether `consequence` only says that a record is as damaged as it is in the source.
+fn is_copied_damage(consequence: Consequence) -> bool {
+    Integrity::from(consequence).is_complete()
+        || matches!(consequence, Consequence::RecordsUnreadable | Consequence::RecordsWrong)
 }

@@ -15,16 +15,17 @@ use super::{
     place::{CheckedDestination, DbFile, Destination},
 };
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Code, Exemption, Finding, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
     base::parallel,
     base::progress::Progress,
     base::source::{Access, Source},
     base::staging::IoError,
-    error::Error,
+    error::{Error, ErrorKind},
     forensics::salvage::{self, Plan, Report, Survey, Zeros},
     formats::bolt::Db,
+    input::datadir::dir_with_wal_of,
     input::{archive::Unpacking, member, replay::Commit},
     jobs::reading::memory::fail_if_memory_ran_out,
     jobs::{
@@ -37,7 +38,6 @@ use crate::{
         writing::{Flaw, Replacement, Standing, restore_error, write_file_or_object},
     },
     keyspace::schema::Store,
-    recovery::diagnose::AGAINST_WAL,
     recovery::restore::{self, Prepared},
 };
 
@@ -106,6 +106,11 @@ fn salvage_locally(
         std::iter::once(path).chain(other_inputs.map(AsRef::as_ref)).collect();
     let target = CheckedDestination::find(&sources, destination, progress)?;
 
+    // As for every other reader, a member's db stands for the member if its WAL is beside it.
+    let wants_adjacent_wal = !options.no_wal && options.wal_dir.is_none();
+    let member_dir = dir_with_wal_of(path).filter(|_| wants_adjacent_wal);
+    let path = member_dir.as_deref().unwrap_or(path);
+
     // Open the db without the WAL, which is applied later to the saved db.
     let db_only = member::Options {
         no_wal: true,
@@ -117,23 +122,20 @@ fn salvage_locally(
     })
 }
 
-/// Verifies the member at `path`, to find what intact pages do not show: a changed value, a lost
-/// commit or a WAL that was cut off. `path` may be a directory, or a tar or zip file.
-fn losses_shown_by_wal(
+/// Verifies the member at `path`, and returns the findings that a salvage of its pages does not
+/// settle, such as a changed value, a damaged WAL or v2 keys. `path` may be a directory, or a tar
+/// or zip file.
+fn unsettled_findings(
     path: &Path,
     reading: &member::Options,
+    is_db_replaced: bool,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
     let options = verify::Options { reading: reading.clone(), against_log: false };
-    let verified = verify::verify(path, &options, progress)?.answer;
-    let differs_from_wal =
-        verified.checks.iter().any(|check| check.name == AGAINST_WAL && !check.sound);
-    let losses = verified.findings.into_iter().filter(|finding| match finding.severity {
-        Severity::Damage => differs_from_wal,
-        Severity::Warning => finding.code == Code::TornWal,
-        Severity::Note => false,
-    });
-    Ok(losses.map(|finding| Finding { severity: Severity::Damage, ..finding }).collect())
+    let mut findings = verify::verify(path, &options, progress)?.answer.findings;
+    let db_rule = if is_db_replaced { Exemption::DbReplaced } else { Exemption::DbSalvaged };
+    findings.retain(|finding| finding.counts(&[db_rule, Exemption::DamageIsExpected]));
+    Ok(findings)
 }
 
 /// Parameters of a running salvage.
@@ -231,23 +233,28 @@ impl SalvageJob<'_> {
             }
             _ => BTreeSet::new(),
         };
-        let looks_complete = wal_files.is_some()
-            && input.unpacked().is_none_or(|unpacked| !unpacked.checked.has_loss)
-            && wal_repair.is_none()
-            && report.is_whole()
-            && saved.log.not_applied.is_none();
+        let is_db_intact = wal_repair.is_none() && report.is_whole();
 
         let mut verified = VerifiedDb::new(&saved, report, doubtfully_put_keys, options, progress)?;
         if let Some(WalRepair::GapsFilledFromWal(filled)) = &wal_repair {
             verified.add_doubts(filled, options, progress)?;
         }
         verified.findings.extend(wrong_checksum.cloned());
-        if looks_complete {
-            verified.findings.extend(losses_shown_by_wal(
+        if wal_files.is_some() {
+            match unsettled_findings(
                 &input.located().path,
                 &reading,
+                wal_repair.is_some(),
                 progress,
-            )?);
+            ) {
+                Ok(findings) => verified.findings.extend(findings),
+                // The salvage already reports the damage that has stopped the verification.
+                Err(error) if !is_db_intact && error.kind() != ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        } else if is_db_intact && verified.report.source.metas == 2 {
+            // The salvage has looked for the commit of an invalid meta page, but not of an outdated one.
+            verified.findings.extend(input.lost_commit());
         }
         // A file that could not be read, or has changed, may only look short or damaged. The
         // verification opened the files again, so it may also have seen other contents.
@@ -257,6 +264,9 @@ impl SalvageJob<'_> {
         }
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
+            verified
+                .findings
+                .retain(|finding| !checked.findings.iter().any(|it| it.message == finding.message));
             verified.findings.extend(
                 checked.findings.iter().map(|finding| Finding { severity, ..finding.clone() }),
             );

@@ -62,6 +62,7 @@ pub fn select_past(
         &reading
             .with_needed_content(NeededContent::Records)
             .without_hash_check()
+            .accepting_loss()
             .following_moment(),
         progress,
         search_wal,
@@ -176,6 +177,7 @@ fn select_time(
     let widest = with_moment(Moment::At(time))
         .with_needed_content(NeededContent::Records)
         .without_hash_check()
+        .accepting_loss()
         .following_moment();
     let at = ask(path, &widest, progress, |input| {
         choose_unless_measured(input, time, wanted, progress)
@@ -229,9 +231,14 @@ fn select_revision(
         && earlier
             .iter()
             .any(|it| it.timeline == newest.timeline && it.revisions().contains(&revision))
-        && ask(path, &reading.without_hash_check().following_moment(), progress, Input::revisions)?
-            .answer
-            .compacted
+        && ask(
+            path,
+            &reading.without_hash_check().accepting_loss().following_moment(),
+            progress,
+            Input::revisions,
+        )?
+        .answer
+        .compacted
             > revision
     {
         reading.to = Some(revision.unsigned_abs());

@@ -40,7 +40,7 @@ impl Input {
             _ => 0,
         };
         if revision == 0 || revision == self.revisions()?.current {
-            return Ok(Self(Arc::clone(&self.0)));
+            return Ok(Arc::clone(&self.opened).into());
         }
 
         let (db, path) = (self.db()?, &self.located().path);
@@ -62,7 +62,7 @@ impl Input {
         if !self.is_snapshot() {
             source = source.overlaid(written.bytes - TRAILER as u64, &[])?;
         }
-        Ok(Opened::from_earlier_revision(&self.0, source, warning).into())
+        Ok(Opened::from_earlier_revision(&self.opened, source, warning).into())
     }
 }
 
@@ -95,23 +95,28 @@ pub(crate) fn options_for_unversioned(
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
 
-    let last_index = ask(path, &reading.without_hash_check(), progress, |input| {
-        let revision = match moment {
+    let last_index = ask(
+        path,
+        &reading.without_hash_check().accepting_loss(),
+        progress,
+        |input| {
+            let revision = match moment {
             Moment::Revision(revision) => revision,
             _ if input.is_continuous_archive() => return Ok(None),
             _ => return refuse("only a continuous archive records the time of each change; for a WAL, specify a revision or a raft index".to_owned()),
         };
-        let space = input.key_space(progress)?;
-        let revision = space.readable(Some(revision))?;
-        let clock = input.wal_replay().map(|_| Clock::read(input, progress)).transpose()?;
-        match clock.and_then(|clock| clock.entry_that_created_revision(revision)) {
-            Some(entry) => Ok(Some(entry.index)),
-            None if revision == space.current_revision() => Ok(None),
-            None => refuse(format!(
-                "no WAL contains the entry that wrote revision {revision}; specify a backup from that point in time or a continuous archive"
-            )),
-        }
-    })?;
+            let space = input.key_space(progress)?;
+            let revision = space.readable(Some(revision))?;
+            let clock = input.wal_replay().map(|_| Clock::read(input, progress)).transpose()?;
+            match clock.and_then(|clock| clock.entry_that_created_revision(revision)) {
+                Some(entry) => Ok(Some(entry.index)),
+                None if revision == space.current_revision() => Ok(None),
+                None => refuse(format!(
+                    "no WAL contains the entry that wrote revision {revision}; specify a backup from that point in time or a continuous archive"
+                )),
+            }
+        },
+    )?;
     Ok(Options {
         to: last_index.answer.or(reading.to),
         ..reading.with_job(|job| job.open_input_cache = None)

@@ -20,6 +20,7 @@ use crate::{
     base::progress::{Progress, Step},
     base::staging::{IoError, Stage},
     error::Error,
+    jobs::kubernetes::kube_wanted::WantedObjects,
     jobs::{
         Answered, Sink,
         at::Reach,
@@ -144,6 +145,12 @@ fn write_tree(
     let exported =
         ask_checked_store(path, (options, &options.reading), clean, progress, |store| {
             store.require_objects()?;
+            WantedObjects {
+                arguments: Vec::new(),
+                namespace: namespace.map(str::to_owned),
+                by_default: |_| true,
+            }
+            .limit_answer(store, options);
             let (keys, restoring) = match namespace {
                 _ if clean => {
                     let scope = Scope { namespace, requests: &[], matches: &|_| true };

@@ -22,6 +22,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::member::NeededContent,
+    jobs::kubernetes::kube_wanted::WantedObjects,
     jobs::{
         Answered, Sink,
         at::Reach,
@@ -150,6 +151,9 @@ pub fn get<S: Sink<Vec<u8>>>(
 
     let reading = options.objects.reading.with_needed_content(NeededContent::Records);
     let answer = |store: &Store<'_>| {
+        let (arguments, namespace) = (options.arguments.clone(), options.namespace.clone());
+        WantedObjects { arguments, namespace, by_default: |_| true }
+            .limit_answer(store, &options.objects);
         let mut text = begin();
         let Got {
             text: (),

@@ -44,7 +44,7 @@ pub(super) fn ask_wal<T>(
 
     let Answered { answer, committed, state } = answered?;
     let (answer, finding) = answer.ok_or(error)?;
-    Ok(Answered { answer: (answer, Some(finding)), committed, state }.move_findings_to_state())
+    Answered { answer: (answer, Some(finding)), committed, state }.move_findings_to_state(reading)
 }
 
 /// Asks `question` about `wal` alone. The prefixes of the objects are derived from the keys that it

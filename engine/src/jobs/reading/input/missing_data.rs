@@ -5,9 +5,10 @@
 
 use super::Input;
 use crate::{
-    base::finding::{Code, Finding, Place, Severity},
+    base::finding::{Code, Finding, Severity},
     base::progress::{Interrupted, Progress},
     keyspace::{mvcc, schema::Store},
+    recovery::diagnose::find_lost_revisions,
 };
 
 impl Input {
@@ -17,7 +18,20 @@ impl Input {
         let missing_records = self.read_cache.missing_records.get().cloned().flatten();
         // Jobs that do not rely on the pages, such as `check`, describe the meta pages themselves.
         let lost_commit = self.lost_commit().filter(|_| self.read_cache.has_readable_pages());
-        lost_commit.into_iter().chain(missing_records).collect()
+        let lost_revisions = self.read_cache.lost_revisions.get().cloned().flatten();
+        lost_commit.into_iter().chain(missing_records.or(lost_revisions)).collect()
+    }
+
+    /// Compares the newest records with the WAL, after a query that has relied on the pages. A
+    /// salvage makes that comparison itself.
+    pub(crate) fn look_for_lost_revisions(&self) {
+        let cache = &self.read_cache;
+        if cache.has_readable_pages() && !self.is_salvaged() && cache.lost_revisions.get().is_none()
+        {
+            // A query that needs an unreadable record has failed on it.
+            let lost = find_lost_revisions(self).ok().flatten();
+            cache.lost_revisions.get_or_init(|| lost);
+        }
     }
 
     /// Looks for a gap in the key space, unless an earlier query has done so. The pages must have
@@ -53,24 +67,9 @@ impl Input {
         Ok(())
     }
 
-    /// Removes the page check's finding about a torn meta page if [`Input::lost_commit`] reports
+    /// Removes the page check's finding about a torn meta page if `lost_commit` reports
     /// that page, which it does as damage.
     pub(crate) fn remove_duplicate_torn_meta(&self, findings: &mut Vec<Finding>) {
         findings.retain(|finding| finding.code != Code::TornMeta || self.lost_commit().is_none());
-    }
-
-    /// Reports an invalid meta page that may have had newer data, unless a WAL supplies that data.
-    pub(crate) fn lost_commit(&self) -> Option<Finding> {
-        if self.wal_replay().is_some() {
-            return None;
-        }
-
-        let db = self.database().ok()?;
-        let (slot, active) = (db.metas().lost_commit(db.bytes())?, db.meta());
-        let message = format!(
-            "meta {slot} is invalid, so the data is from transaction {} and the latest writes may be missing",
-            active.txid
-        );
-        Some(Finding::damage(Code::TornMeta, Place::Page(slot.into()), message))
     }
 }

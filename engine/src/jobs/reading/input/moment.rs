@@ -11,6 +11,23 @@ impl Input {
             && self.wal_replay().is_none_or(|report| report.applied == 0)
     }
 
+    /// Says which keys the answer is about. A gap of a continuous archive at the requested time then
+    /// does not count, unless one of these keys may have been written in it.
+    pub(crate) fn limit_answer_to(&self, is_requested: impl Fn(&[u8]) -> bool) {
+        if let Some(position) = self.position_in_wal_archive() {
+            self.is_outside_gap.get_or_init(|| !position.undated_writes.may_concern(is_requested));
+        }
+    }
+
+    #[cfg(feature = "kube")]
+    pub(crate) fn has_undated_writes(&self) -> bool {
+        self.position_in_wal_archive().is_some_and(|it| !it.undated_writes.is_empty())
+    }
+
+    pub(crate) fn is_answer_outside_gap(&self) -> bool {
+        self.is_outside_gap.get() == Some(&true)
+    }
+
     /// Refuses a requested moment if the job would ignore it, and so answer with later data.
     pub(crate) fn require_moment_followed(&self, reading: &Options) -> Result<(), Error> {
         if reading.job.follows_moment || self.ends_at_moment() {

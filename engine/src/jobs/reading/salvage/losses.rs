@@ -8,7 +8,7 @@ use super::{
     tail::{DoubtfulReplay, ReplayPosition},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, comma_list_up_to, counted},
+    base::finding::{Code, Exemption, Finding, Place, Severity, comma_list_up_to, counted},
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
     forensics::salvage::{BucketFrom, Doubt, LostData, Report},
@@ -374,6 +374,7 @@ impl LossTracker {
         let message =
             format!("{}; the data comes from {data_source}{completeness}", self.damage.cause);
         Finding::damage(Code::Salvaged, Place::File, message)
+            .exempt_if(self.losses.complete, Exemption::ContentVerified)
     }
 }
 

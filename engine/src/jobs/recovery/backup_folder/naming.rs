@@ -160,6 +160,9 @@ impl BackupFolder {
             Ok(verified) if verified.answer.has_intact_data() => {
                 Some(format!("the newest intact one is {shown}"))
             }
+            Ok(verified) if verified.answer.has_verified_content() => {
+                Some(format!("the newest one is {shown}, which is damaged outside its data"))
+            }
             Err(error) if error.kind() == ErrorKind::Cannot && is_inaccessible => Some(format!(
                 "the newest one is {shown}, which was not verified ({})",
                 error.cause()

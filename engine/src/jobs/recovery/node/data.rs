@@ -267,7 +267,9 @@ pub(super) fn query_member<T>(
     }
     let query =
         |input: &Input| query(&Store::new(input.db()?), input.committed().revision_committed);
-    ask_about_few(member, reading, progress, query, |_| false).ok().map(|asked| asked.answer)
+    ask_about_few(member, &reading.accepting_loss(), progress, query, |_| false)
+        .ok()
+        .map(|asked| asked.answer)
 }
 
 /// Runs `query` on the db at `path`, without its WAL. etcd may be writing to the db, so the query

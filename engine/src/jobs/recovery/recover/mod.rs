@@ -2,7 +2,8 @@
 //!
 //! A *state* is the data of one etcd store at one revision. [`find`] builds the best one and checks
 //! it against every input, exactly as [`doctor`](super::doctor) does. [`Found`] then writes it as
-//! data dirs or as a snapshot.
+//! data dirs or as a snapshot. It refuses a state that may lack writes, unless
+//! [`accept_loss`](member::Options::accept_loss) is set.
 //!
 //! ```no_run
 //! # use etcdsnap_engine::{Error, jobs::{PlainWords, doctor, recover}, progress::Silent};
@@ -12,8 +13,7 @@
 //! let mut cluster = recover::Cluster::default();
 //! cluster.root = Some("recovered".into());
 //! let restored = found.data_dirs(&cluster, &Silent)?;
-//! let is_whole = found.answer.recovery.as_ref().is_some_and(|recovery| recovery.is_whole());
-//! println!("revision {}, nothing left out: {is_whole}", restored.revision);
+//! println!("recovered revision {}", restored.revision);
 //! # Ok(())
 //! # }
 //! ```
@@ -44,6 +44,7 @@ use crate::{
         member::{self, Rebuilt},
         replay::restored,
     },
+    jobs::StateRead,
     jobs::require_enough_memory,
     jobs::writing::LowerRevision,
     jobs::{
@@ -58,19 +59,6 @@ use crate::{
     recovery::voters::OldMembership,
 };
 
-/// The findings about a member whose WAL is applied to another db. The recovered state does not
-/// have that damage.
-const LOST_DB_CODES: [Code; 8] = [
-    Code::DbBlank,
-    Code::DbDamaged,
-    Code::DbMissing,
-    Code::DbUnreadable,
-    Code::HotCopy,
-    Code::LogOnly,
-    Code::RestoredLog,
-    Code::WalPurged,
-];
-
 /// The best state of some inputs.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -82,6 +70,7 @@ pub struct Found {
     verification: Option<Verification>,
     /// The checks that the inputs of the state have passed.
     checks: InputChecks,
+    accepts_loss: bool,
     /// The member's unusable db that the state replaces, if there is one.
     rebuilt: Option<Rebuilt>,
     pub(super) reading: member::Options,
@@ -188,6 +177,7 @@ fn build_state(
         answer: recovered.answer,
         verification,
         checks,
+        accepts_loss: options.reading.accept_loss || options.salvage,
         rebuilt,
         #[cfg(feature = "kube")]
         voters,
@@ -228,7 +218,8 @@ impl Found {
                 finding.code == Code::WriteNotInDb && finding.severity == Severity::Damage;
             let is_about_unused_db = !recovery.logs.is_empty()
                 && self.answer.members.iter().any(|member| member.findings.contains(finding))
-                && (LOST_DB_CODES.contains(&finding.code)
+                && (finding.is_about_whole_db()
+                    || matches!(finding.code, Code::LogOnly | Code::RestoredLog | Code::WalPurged)
                     || matches!(finding.place, Place::Page { .. } | Place::Element { .. }));
             let is_left_out = is_loss(finding)
                 || (finding.code == Code::StrayData && !recovery.is_complete_and_intact());
@@ -395,7 +386,7 @@ impl Found {
         bump: u64,
         progress: &dyn Progress,
     ) -> Result<Saved, Error> {
-        let (state, recovery) = self.state()?;
+        let (state, recovery) = self.acceptable_state()?;
         if state.is_redacted() {
             let message = "nothing was written: the input is a redacted copy without the real values, so a snapshot of it would not be a backup";
             return Err(Error::refusal(message));
@@ -425,7 +416,7 @@ impl Found {
             let mut saved = job
                 .replace(replacement, || job.verify_and_write(state, &provenance))
                 .map_err(|error| state.replace_with_root_cause(error))?;
-            saved.state.rebuilt.clone_from(&self.rebuilt);
+            self.describe_origin(&mut saved.state, recovery);
             return Ok(saved);
         }
 
@@ -440,7 +431,7 @@ impl Found {
                 job.replace(replacement, || job.verify_and_write(&bumped, &provenance))
             })
             .map_err(|error| state.replace_with_root_cause(error))?;
-        saved.state.rebuilt.clone_from(&self.rebuilt);
+        self.describe_origin(&mut saved.state, recovery);
         let entries_replayed = recovery.entries_applied;
         Ok(Saved {
             wal_applied: state.wal_replay().is_some(),
@@ -465,6 +456,31 @@ impl Found {
         self.state.as_ref().zip(self.answer.recovery.as_ref()).ok_or_else(no_data)
     }
 
+    /// Like [`Found::state`], for data that is about to be written. Also fails if it is not
+    /// complete, unless the options of [`find`] accept a loss.
+    fn acceptable_state(&self) -> Result<(&Input, &Recovery), Error> {
+        let (state, recovery) = self.state()?;
+        if recovery.integrity.is_complete() || self.accepts_loss {
+            return Ok((state, recovery));
+        }
+        let mut reasons = self
+            .losses()
+            .chain(&recovery.holes)
+            .chain(&recovery.unsettled)
+            .chain(&recovery.omissions);
+        let error = match reasons.next() {
+            Some(loss) => Error::new(Cause::Loss(loss.clone())),
+            None => Error::refusal(self.answer.summary.clone()),
+        };
+        Err(error.with_message_prefix("nothing was written").hint(Hint::AcceptLoss))
+    }
+
+    /// Adds what only the recovery knows to the description of the written data.
+    fn describe_origin(&self, state: &mut StateRead, recovery: &Recovery) {
+        state.rebuilt.clone_from(&self.rebuilt);
+        state.integrity_of_recovery = Some(recovery.integrity);
+    }
+
     fn sources(&self) -> Vec<&Path> {
         self.sources.iter().map(PathBuf::as_path).collect()
     }
@@ -478,7 +494,7 @@ impl Found {
         changes: Vec<String>,
         progress: &dyn Progress,
     ) -> Result<Restored, Error> {
-        let (state, recovery) = self.state()?;
+        let (state, recovery) = self.acceptable_state()?;
         let mut plan = restore_plan(&self.sources(), &options.plan, progress)?;
         plan.cluster.id = id.unwrap_or(plan.cluster.id);
         let known = restore::KnownInputFacts {
@@ -498,7 +514,8 @@ impl Found {
         {
             restored.state.applied_entry_count = Some(recovery.entries_applied);
         }
-        restored.state.rebuilt.clone_from(&self.rebuilt);
+        self.describe_origin(&mut restored.state, recovery);
+        restored.is_suspect = !recovery.is_whole();
         restored.warn_of_separate_wal_dir(self.wal_dir.as_deref());
         let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);
         restored.findings.splice(0..0, changes.into_iter().map(warning));

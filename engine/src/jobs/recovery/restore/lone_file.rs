@@ -47,10 +47,15 @@ fn refuse_stale_db(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
-    let member = ask(db, &reading.without_salvage().without_hash_check(), progress, |member| {
-        let is_db_intact = member.db_state().is_none_or(|state| state == DbState::Sound);
-        Ok(is_db_intact.then(|| has_later_writes(member)))
-    })?;
+    let member = ask(
+        db,
+        &reading.without_salvage().without_hash_check().accepting_loss(),
+        progress,
+        |member| {
+            let is_db_intact = member.db_state().is_none_or(|state| state == DbState::Sound);
+            Ok(is_db_intact.then(|| has_later_writes(member)))
+        },
+    )?;
     // If the db is damaged, the restore says so itself.
     let Some(has_later_writes) = member.answer else { return Ok(()) };
     if has_later_writes {

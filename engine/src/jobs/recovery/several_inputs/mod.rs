@@ -49,6 +49,8 @@ pub(crate) struct UserStatedFacts {
     pub quota_bytes: Option<u64>,
     /// Whether the newest state is wanted even if some of its records are missing.
     pub salvage: bool,
+    /// Whether an earlier revision is wanted, so that later writes do not matter.
+    pub has_chosen_revision: bool,
 }
 
 /// One input: its path, and what is known about it so far.
@@ -499,7 +501,7 @@ impl<'e> Examiner<'e> {
     fn compare(
         &self,
         examined: &[Examined],
-        UserStatedFacts { restored_with_bump, quota_bytes, salvage }: UserStatedFacts,
+        UserStatedFacts { restored_with_bump, quota_bytes, salvage, has_chosen_revision }: UserStatedFacts,
     ) -> Result<RecoveryOutcome, Error> {
         let reading = self.reading();
         let with_neighbours = self.is_diagnosis && self.release.is_none();
@@ -513,6 +515,7 @@ impl<'e> Examiner<'e> {
             restored_with_bump,
             quota_bytes,
             prefers_salvage: salvage,
+            has_chosen_revision,
             is_recovery: !self.is_diagnosis,
             unreadable_inputs: self.unreadable_inputs(),
             node_launch: self.launch.clone(),

@@ -169,7 +169,7 @@ impl<S> Found<S> {
     /// ```
     pub fn has_searched_everything(&self, state: &StateRead) -> bool {
         self.unopened.is_empty()
-            && state.lacking.is_none()
+            && state.integrity().is_complete()
             && state.findings_about(Topic::Data).all(|finding| finding.severity == Severity::Note)
     }
 }
@@ -238,6 +238,6 @@ pub fn find<T, S: Sink<T>>(
             Ok((search(input, false)?.0, Some(finding)))
         }
         found => found,
-    })
-    .map(Answered::move_findings_to_state)
+    })?
+    .move_findings_to_state(&reading)
 }

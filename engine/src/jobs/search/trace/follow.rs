@@ -8,12 +8,12 @@ use std::{
 use super::{Backup, Onset, Shelf, Trace, Traced, Version, lineage::Lineages};
 use crate::{
     base::os::{FlattenedError, SystemFault},
-    base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
+    base::{ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
     input::member,
     input::member::may_share_members,
     jobs::{
-        Answered, Input, KeyName, Topic,
+        Answered, Input, KeyName,
         backup::catalog::Bombs,
         find::{Unopened, strays},
         kube_history::ObjectName,
@@ -77,7 +77,7 @@ impl<V> BackupState<V> {
     pub fn of(input: &Input, revision: i64) -> Result<Self, Error> {
         let members = members(&Store::new(input.db()?))?;
         let members = members.records.iter().map(|member| member.id).collect::<BTreeSet<_>>();
-        Ok(Self { input: Some(Input(input.0.clone())), ..Self::new(revision, members) })
+        Ok(Self { input: Some(Input::from(input.opened.clone())), ..Self::new(revision, members) })
     }
 }
 
@@ -248,11 +248,7 @@ fn state_or_gap<S>(
         Err(error) if error.kind() == ErrorKind::Interrupted => Err(error),
         Err(error) => Ok(Err(Gap::of_error(backup, &error))),
         Ok(Answered { answer, state, .. }) => {
-            let damage = state
-                .findings_about(Topic::Data)
-                .find(|it| it.severity == Severity::Damage)
-                .cloned();
-            let why = state.lacking.map(|it| it.to_string()).or(damage.map(|it| it.message));
+            let why = state.first_loss().map(|loss| loss.message.clone());
             Ok(why.map_or(Ok(answer), |why| Err(Gap::new(why, None))))
         }
     }

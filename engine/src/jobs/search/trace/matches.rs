@@ -73,7 +73,7 @@ pub fn matches(
     follow(
         shelf,
         progress,
-        |path, reading| ask(path, &finder.reading(reading), progress, search),
+        |path, reading| ask(path, &finder.reading(reading).accepting_loss(), progress, search),
         &|_, before, current: &Vec<Match>| {
             let is_same = before.is_some_and(|it| {
                 it.iter().map(match_identity).eq(current.iter().map(match_identity))

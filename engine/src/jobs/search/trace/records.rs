@@ -66,9 +66,12 @@ impl KeyReader<'_> {
         {
             return Ok(answered);
         }
-        ask(path, &reading.with_needed_content(NeededContent::Records), self.progress, |input| {
-            self.read_by_scan(input)
-        })
+        ask(
+            path,
+            &reading.with_needed_content(NeededContent::Records).accepting_loss(),
+            self.progress,
+            |input| self.read_by_scan(input),
+        )
     }
 
     /// Reads the chosen keys through the key index of a compressed snapshot. Returns `None` on any

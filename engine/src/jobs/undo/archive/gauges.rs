@@ -10,12 +10,13 @@ use std::{
 use super::{
     Options,
     clock::Now,
-    plan::{due::MAX_IDLE_PAUSE, lock::PATIENCE},
+    plan::lock::PATIENCE,
     shared::{Archiver, Role, Shared, locked},
 };
 use crate::{
     base::{progress::Silent, staging::parent, time::Time},
     error::Error,
+    input::continuous::MAX_IDLE_PAUSE,
     jobs::backup::metrics::{Labels, Metrics},
 };
 

@@ -78,6 +78,7 @@ pub(super) fn take_from_dump(
 
     let mut answered = Answered::with_only_input_path(path, taken);
     answered.state.add_findings(Topic::Data, dump.findings());
+    answered.state.require_acceptable(&options.reading)?;
     Ok(answered)
 }
 

@@ -128,7 +128,8 @@ pub struct Taken {
 /// Verifies the input at `path`, and reads the keys. It may also be [a JSON dump](is_dump).
 ///
 /// # Errors
-/// If the input is damaged or cannot be read, or the revision is compacted or in the future.
+/// If the input is damaged or cannot be read, the revision is compacted or in the future, or a
+/// continuous archive does not show which values the keys had at the requested time.
 pub fn take(
     path: &Path,
     options: &Options,
@@ -149,6 +150,8 @@ pub fn take(
     let reading = options.reading.at_revision(require_non_negative_revision(options.revision)?);
     // A snapshot is verified below.
     ask(path, &reading.without_hash_check(), progress, |input: &Input| {
+        input.limit_answer_to(|key| options.which.has(key));
+        input.require_certain_moment(&reading)?;
         if let Some(taken) = logged::take_from_wal(input, options, progress)? {
             return Ok(taken);
         }

@@ -59,7 +59,7 @@ pub(crate) fn diagnose_and_choose_state(
 ) -> Result<RecoveryOutcome, AgainstError> {
     let mut inputs = RecoveryInputs::new(examined, settings, progress);
     let decision = compare_and_choose(&mut inputs)?;
-    let assessment = assess_recovery_decision(&inputs, &decision)?;
+    let mut assessment = assess_recovery_decision(&inputs, &decision)?;
 
     let chosen_candidate = decision.chosen.as_ref().map(|proposal| &proposal.candidate);
     if let Some(rebuilt_state) =
@@ -69,6 +69,7 @@ pub(crate) fn diagnose_and_choose_state(
     }
 
     let annotated = annotate_unused_files(&inputs, &decision, &assessment)?;
+    let missing_entries = assessment.missing_entries.clone();
     let advice_context = AdviceContext {
         facts: &annotated.inputs,
         survey: &decision.survey,
@@ -76,19 +77,18 @@ pub(crate) fn diagnose_and_choose_state(
         source: chosen_candidate.map(|candidate| candidate.input_with_last_entry()),
         db_and_wal: chosen_candidate.and_then(|candidate| candidate.db_and_last_wal()),
         contents: &decision.dirs_grouped_by_data,
-        missing_entries: &assessment.missing_entries,
+        missing_entries: &missing_entries,
         rebuilt_state: annotated.rebuilt_state.as_ref(),
         backup_comparisons: &decision.backup_comparisons,
         command: render_command,
     };
+    if let (Some(recovery), Some(candidate)) = (&mut assessment.recovery, chosen_candidate) {
+        recovery.judge(find_omissions(&advice_context, &inputs, candidate, recovery));
+    }
     let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::members_in_wal).collect();
 
     let mut answer = build_answer(&advice_context, &assessment, settings, &members_in_wals);
     add_member_details(&mut answer, examined, settings);
-    if let Some(recovery) = &mut answer.recovery {
-        let recovered = chosen_candidate.and_then(|candidate| candidate.opened(&inputs));
-        recovery.omissions = find_omissions(&advice_context, examined, recovered);
-    }
     if advice_context.recovery_source().is_some_and(|source| source.has(Code::Redacted)) {
         answer.summary = "a redacted copy has no values to recover. Use a real backup".into();
         (answer.next, answer.next_short, answer.next_for_copy) = Default::default();

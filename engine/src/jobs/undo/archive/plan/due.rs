@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use crate::{
     base::time::Time,
-    input::continuous::{BaseSnapshot, MIN_CLOCK_JUMP},
+    input::continuous::{BaseSnapshot, MAX_IDLE_PAUSE, MIN_CLOCK_JUMP},
 };
 
 /// A new base is due after this many entries, or this many bytes of them, because a restore holds
 /// them in memory.
 const BASE_ENTRIES: u64 = 1_000_000;
 const BASE_BYTES: u64 = 512 << 20;
-
-/// The longest pause between two pieces of an idle member. It leaves some seconds of a minute for
-/// the request.
-pub const MAX_IDLE_PAUSE: Duration = Duration::from_secs(55);
 
 /// A merge is due after this many new pieces.
 const PIECES_PER_MERGE: u32 = 60;

@@ -83,7 +83,9 @@ fn two_wrong_clocks_of_about_one_size_are_not_confused() {
         bed.work(3, if wall_ms == 0 { DAY } else { HOUR });
         bed.record.last().unwrap().clone()
     });
-    assert_eq!(site.before(after[1].ms + SECOND).unwrap(), (after[1].keys.clone(), Vec::new()));
+    // The archiver of this test only looks once an hour, so the time of the next write is vague.
+    let expected = (after[1].keys.clone(), vec!["archive-gap"]);
+    assert_eq!(site.before(after[1].ms + SECOND).unwrap(), expected);
 }
 
 #[test]

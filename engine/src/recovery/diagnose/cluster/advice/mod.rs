@@ -37,6 +37,7 @@ mod divergence_findings;
 mod divergence_steps;
 mod doctor_commands;
 mod etcdctl;
+mod exemptions;
 mod export_steps;
 mod input_findings;
 mod intact_members;

@@ -1,92 +1,99 @@
 //! Finds the *omissions* of a recovery: what it loses or cannot vouch for, even if it has every
 //! write in the inputs' dbs and WALs.
 
-use super::context::{AdviceContext, ComparedInput};
+use super::{
+    context::{AdviceContext, ComparedInput},
+    exemptions::{InputJudge, count_whole_wals},
+};
 use crate::{
-    base::finding::{Code, Finding, Place, Severity},
+    base::finding::{Code, Consequence, Finding, Place, counted},
     base::ids::MemberId,
     formats::pb::etcdserverpb::AlarmType,
     input::member::Opened,
     keyspace::schema::{Store, small},
-    recovery::diagnose::Verdict,
-    recovery::diagnose::cluster::comparison::{
-        examined::Examined,
-        facts::{Facts, LogFacts},
+    recovery::diagnose::cluster::{
+        choice::{best_state::Recovery, candidate::RecoveryCandidate},
+        comparison::inputs::RecoveryInputs,
     },
 };
 
-/// The signs that the member of a data dir had later entries than its WAL shows.
-const LOST_WAL_END_CODES: [Code; 4] =
-    [Code::NextSegmentMissing, Code::TornWal, Code::WalBehind, Code::WalMissing];
-
-/// Returns warnings about v2 keys that are not recovered, WALs that have lost their end, and a
-/// CORRUPT alarm. `recovered` is the data that was chosen among the `examined` inputs.
+/// Returns every finding about the `inputs` that no exemption rules out for `candidate`, and what
+/// absent members may have. Leaves out what `recovery` already reports.
 pub(in crate::recovery::diagnose::cluster) fn find_omissions(
     context: &AdviceContext<'_>,
-    examined: &[Examined],
-    recovered: Option<&Opened>,
+    inputs: &RecoveryInputs<'_>,
+    candidate: &RecoveryCandidate,
+    recovery: &Recovery,
 ) -> Vec<Finding> {
-    let mut omissions = Vec::from_iter(v2_data_omission(examined));
-    if !source_has_complete_wal(context) && !complete_wals_cover_quorums(context) {
-        omissions.extend(context.data_dirs().filter_map(|dir| {
-            let sign = lost_wal_end(dir)?;
-            Some(warning(sign.code, format!("{}: {}", dir.path.display(), sign.message)))
-        }));
+    let judge = InputJudge::new(context, inputs, candidate);
+    let mut omissions = Vec::new();
+    for input in context.inputs() {
+        let findings = judge.unresolved_findings(input).into_iter();
+        let findings = findings.filter(|finding| !is_reported(finding, input, recovery));
+        omissions.extend(findings.map(|finding| with_path(finding, input, inputs)));
     }
-    omissions.extend(recovered.and_then(|recovered| corrupt_alarm_omission(context, recovered)));
+    // All members have the same v2 store.
+    let mut v2_omissions = 0;
+    omissions.retain(|it| {
+        let is_v2 = it.has_consequence(Consequence::V2DataMissing);
+        v2_omissions += usize::from(is_v2);
+        !is_v2 || v2_omissions == 1
+    });
+
+    let names_later_writes =
+        omissions.iter().any(|it| it.has_consequence(Consequence::LaterWritesMissing));
+    if !names_later_writes && !judge.is_end_settled() {
+        omissions.extend(absent_members_omission(context, inputs));
+    }
+    omissions.extend(
+        candidate.opened(inputs).and_then(|recovered| corrupt_alarm_omission(context, recovered)),
+    );
     omissions
+}
+
+/// Whether `recovery` already says what `finding` about `input` has cost.
+fn is_reported(finding: &Finding, input: ComparedInput<'_>, recovery: &Recovery) -> bool {
+    let mut ledger = recovery.ledger.iter();
+    let has_ledger_line =
+        ledger.any(|line| line.input_index == input.index && line.is_possible_loss());
+    let is_only_about_writes = finding.consequences().eq([Consequence::WritesMissing]);
+    (has_ledger_line && is_only_about_writes)
+        || recovery.holes.iter().chain(&recovery.unsettled).any(|it| it.code == finding.code)
 }
 
 fn warning(code: Code, message: String) -> Finding {
     Finding::warning(code, Place::File, message)
 }
 
-/// Returns a warning about the first input with data from the v2 API, which is not recovered.
-fn v2_data_omission(examined: &[Examined]) -> Option<Finding> {
-    examined.iter().filter(|input| input.facts.has(Code::V2Data)).find_map(|input| {
-        let content = input.opened.as_ref()?.v2_summary()?.ok()?.content()?;
-        let path = input.facts.path.display();
-        let message = format!("the recovered data omits {content} from the v2 API in {path}");
-        Some(warning(Code::V2Data, message))
-    })
-}
-
-/// Returns the finding which shows that the WAL of `dir` has lost its last entries, if there is
-/// one. The torn last record of an ordinary crash is only a note, and does not count.
-fn lost_wal_end(dir: &Facts) -> Option<&Finding> {
-    dir.findings().iter().find(|finding| {
-        let is_being_written = dir.running && finding.code != Code::WalMissing;
-        let hides_end = LOST_WAL_END_CODES.contains(&finding.code)
-            || (finding.code == Code::WalDamaged && wal_ends_before_db(dir));
-        hides_end && finding.severity != Severity::Note && !is_being_written
-    })
-}
-
-/// Whether `dir` has lost data, and the readable part of its WAL ends before the db's last entry.
-/// Damage after that entry is left out here, because the replay counts what it loses.
-fn wal_ends_before_db(dir: &Facts) -> bool {
-    let ends_before_db = |log: &LogFacts| log.first + log.marks.len() as u64 <= log.db.index;
-    dir.verdict() == Some(Verdict::RecoverableWithLoss)
-        && dir.log.as_ref().is_some_and(ends_before_db)
-}
-
-/// Whether the recovery source has a WAL that has not lost its end. If so, a member with a shorter
-/// WAL is no worse than one that was not given.
-fn source_has_complete_wal(context: &AdviceContext<'_>) -> bool {
-    let source = context.recovery_source();
-    source.is_some_and(|source| source.log.is_some() && lost_wal_end(source).is_none())
-}
-
-/// Whether every possible quorum includes a voter whose complete WAL is among the inputs. If so,
-/// the lost end of any other WAL had no acknowledged write of its own.
-fn complete_wals_cover_quorums(context: &AdviceContext<'_>) -> bool {
-    let Some(quorum) = context.quorum().filter(|quorum| quorum.complete) else { return false };
-    let is_complete =
-        |input: &ComparedInput<'_>| input.has_trusted_wal() && lost_wal_end(input.facts).is_none();
-    let lacks_complete_wal = |voter: &&u64| {
-        !context.inputs().filter(is_complete).any(|it| it.belongs_to_one_of(&[MemberId(**voter)]))
+/// Rewords a `finding` about `input` for a list that covers all inputs.
+fn with_path(finding: Finding, input: ComparedInput<'_>, inputs: &RecoveryInputs<'_>) -> Finding {
+    let path = input.facts.path.display();
+    let v2_content = || inputs.opened(input.index)?.v2_summary()?.ok()?.content();
+    let message = match finding.has_consequence(Consequence::V2DataMissing).then(v2_content) {
+        Some(Some(content)) => {
+            format!("the recovered data omits {content} from the v2 API in {path}")
+        }
+        _ => format!("{path}: {}", finding.message),
     };
-    quorum.conf.voters.iter().filter(lacks_complete_wal).count() < quorum.conf.majority()
+    Finding { message, ..finding }
+}
+
+/// Returns a warning for data dirs that are too few to have every acknowledged write. Backups make
+/// no claim to be current, so they get none.
+fn absent_members_omission(
+    context: &AdviceContext<'_>,
+    inputs: &RecoveryInputs<'_>,
+) -> Option<Finding> {
+    let conf = &context.quorum()?.conf;
+    if conf.voters.is_empty() || context.data_dirs().all(|dir| dir.never_stored_data()) {
+        return None;
+    }
+    let available = count_whole_wals(context, inputs, conf);
+    let message = format!(
+        "the inputs have the current WAL of only {available} of {}, so the others may have acknowledged later writes. Add their data dirs if they still exist",
+        counted(conf.voters.len() as u64, "voting member", "voting members")
+    );
+    Some(warning(Code::NoMajority, message))
 }
 
 /// Whether a quorum of the voters has the same data as the source of the recovery.

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::{
-    base::finding::{self, Finding},
+    base::finding::{self, Code, Exemption, Finding, Integrity},
     keyspace::mvcc::KeyName,
     recovery::input_index::InputIndex,
     recovery::join::Taken,
@@ -88,8 +88,9 @@ pub struct Recovery {
     /// never have had this state.
     #[serde(serialize_with = "finding::alone")]
     pub holes: Vec<Finding>,
-    /// What else it loses or cannot vouch for: keys of the v2 API, the writes of a WAL that is
-    /// missing or cut off, or the data of a member with the CORRUPT alarm.
+    /// What else it loses or cannot vouch for: all findings about the inputs that nothing has shown
+    /// to be harmless, such as keys of the v2 API or a WAL that is cut off, and the writes of
+    /// members whose data dirs are missing.
     #[serde(serialize_with = "finding::alone", skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<Finding>,
     /// If it is joined: all keys that `holes` and `unsettled` count.
@@ -100,6 +101,8 @@ pub struct Recovery {
     /// One line for each db, WAL or other file of the inputs, which says whether the state has its
     /// writes. This includes the files of `left_out`, and those of which nothing is known.
     pub ledger: Vec<LedgerLine>,
+    /// Whether it is complete and intact.
+    pub integrity: Integrity,
     /// The voters with their names and peer URLs, as `name=url,…`.
     pub initial_cluster: String,
     /// The highest revision that any input shows.
@@ -119,7 +122,31 @@ impl Recovery {
     /// Whether the recovered state is proven to have every write of every input, and has no missing
     /// or possibly damaged data.
     pub fn is_whole(&self) -> bool {
-        self.is_complete_and_intact() && self.omissions.is_empty()
+        self.integrity.is_intact()
+    }
+
+    /// Adds the `omissions`, and judges the state. The ledger can only make that result worse.
+    pub(crate) fn judge(&mut self, omissions: Vec<Finding>) {
+        self.omissions = omissions;
+        let findings = self.holes.iter().chain(&self.unsettled).chain(&self.omissions);
+        let by_findings = Integrity::given(&[Exemption::DamageIsExpected], findings);
+        let by_ledger =
+            if !self.holes.is_empty() || self.ledger.iter().any(LedgerLine::is_possible_loss) {
+                Integrity::Incomplete
+            } else if !self.is_complete_and_intact() {
+                Integrity::Unverified
+            } else {
+                Integrity::Intact
+            };
+        self.integrity = by_findings.max(by_ledger);
+    }
+
+    /// Whether an omission shows that the files themselves may have lost writes.
+    pub(crate) fn has_inputs_with_lost_writes(&self) -> bool {
+        // The verdict on the files does not depend on these, and each has its own advice.
+        let is_about_cluster =
+            |code| matches!(code, Code::NoMajority | Code::V2Data | Code::Corrupt);
+        self.omissions.iter().any(|omission| !is_about_cluster(omission.code))
     }
 
     /// Like [`Recovery::is_whole`], but ignores the `omissions`, which no other choice among the

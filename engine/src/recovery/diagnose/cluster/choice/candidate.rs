@@ -4,7 +4,7 @@ use std::{cmp::Reverse, path::Path};
 
 use super::best_state::RecoveryRule;
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Finding, Severity},
     formats::wal::Log,
     input::clock::Clock,
     input::member::{self, AppliedEntries, Opened, Options},
@@ -41,6 +41,8 @@ pub(crate) struct RecoveryCandidate {
     pub applied_entry_count: u64,
     /// What the first WAL continues, if a restore created it.
     pub restore_origin: Option<InferredRestore>,
+    /// Whether the db of `db_input` was rebuilt, repaired or joined, and is not used as it is.
+    pub replaces_db: bool,
     /// The damage in the input that this state does not have.
     pub repaired_damage: Vec<Finding>,
     /// The known or suspected damage that this state still has.
@@ -56,17 +58,6 @@ pub(crate) struct RebuiltState {
     pub facts: Facts,
 }
 
-/// The findings about a db that no longer matter if the log takes its place.
-const DB_DAMAGE_CODES: [Code; 7] = [
-    Code::DbBlank,
-    Code::DbDamaged,
-    Code::DbMissing,
-    Code::DbUnreadable,
-    Code::LogDiffers,
-    Code::RevisionsLost,
-    Code::ValueChanged,
-];
-
 impl RecoveryCandidate {
     /// Takes the state of `input` as it was examined, without any repair.
     pub fn from_unchanged_input(inputs: &RecoveryInputs<'_>, input: InputIndex) -> Self {
@@ -80,6 +71,7 @@ impl RecoveryCandidate {
                 .and_then(Opened::applied_entry_count)
                 .unwrap_or_default(),
             restore_origin: None,
+            replaces_db: false,
             repaired_damage: Vec::new(),
             remaining_damage: Vec::new(),
             merged_copies_report: None,
@@ -164,6 +156,7 @@ impl RecoveryCandidate {
 
         if let Some(repaired) = repaired_members.remove(input) {
             let state = Some(summarize_rebuilt_db(&repaired.opened, inputs)?);
+            candidate.replaces_db = true;
             candidate.repaired_damage = repaired.repairs;
             candidate.remaining_damage = repaired.remaining_differences;
             candidate.rebuilt_state = Some(RebuiltState {
@@ -186,8 +179,9 @@ impl RecoveryCandidate {
 
             let is_db_file_replaced = replay.base != Base::Db;
             if is_db_file_replaced {
+                candidate.replaces_db = true;
                 let db_damage = facts.findings().iter().filter(|finding| {
-                    finding.severity == Severity::Damage && DB_DAMAGE_CODES.contains(&finding.code)
+                    finding.severity == Severity::Damage && finding.is_about_whole_db()
                 });
                 candidate.repaired_damage.extend(db_damage.cloned());
             }

@@ -83,7 +83,9 @@ impl CheckedRecoveryDecision {
     /// Whether the planned recovery has every write of every input, and no suspected damage. Also
     /// `true` if no recovery is planned, because there is then no loss to report.
     pub fn is_recovery_complete(&self) -> bool {
-        self.recovery.as_ref().is_none_or(Recovery::is_complete_and_intact)
+        self.recovery
+            .as_ref()
+            .is_none_or(|it| it.is_complete_and_intact() && !it.has_inputs_with_lost_writes())
     }
 }
 
@@ -359,6 +361,7 @@ fn describe_recovery(
         recovery.db_bytes = measure_db_without_history(opened, inputs)?.unwrap_or(state.bytes);
     }
 
+    recovery.judge(Vec::new());
     Ok(recovery)
 }
 

@@ -7,7 +7,7 @@ use super::{
     proposal::RecoveryProposal,
 };
 use crate::{
-    base::finding::{Code, Finding, Severity, comma_list_up_to},
+    base::finding::{Code, Consequence, Exemption, Finding, Severity, comma_list_up_to},
     base::parallel,
     base::source::Source,
     forensics::salvage::keys_with_overwritten_values,
@@ -35,9 +35,6 @@ const MAX_LISTED_KEYS: usize = 20;
 /// The lower bound for a revision of which nothing is known.
 const NO_MIN_REVISION: i64 = 0;
 
-/// The signs that a member may have had later entries than any of its files.
-const LOST_WAL_END_CODES: [Code; 3] = [Code::NextSegmentMissing, Code::WalBehind, Code::WalMissing];
-
 /// The inputs that count as damaged, and so are a reason to join copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum InputsSuspectedOfDamage {
@@ -51,12 +48,6 @@ impl InputsSuspectedOfDamage {
     fn includes(self, input: &Facts) -> bool {
         self == Self::All || has_damage(input)
     }
-}
-
-/// Whether the findings about `input` show that its member may have had later WAL entries than its
-/// files have.
-fn may_lack_last_entries(input: &Facts) -> bool {
-    LOST_WAL_END_CODES.iter().any(|code| input.has(*code))
 }
 
 /// Whether `input` has a finding of damage, a torn bbolt meta page, a WAL that was not synced, or
@@ -140,7 +131,7 @@ pub(super) fn merge_damaged_inputs(
         let representative_copy = history.positions_sharing_raft_log().max_by_key(|&copy| {
             let facts = readable_inputs[copy].facts;
             let last_raft_index = copies[copy].last_raft_index();
-            let has_last_entries = !may_lack_last_entries(facts);
+            let has_last_entries = !facts.has_consequence(Consequence::LaterWritesMissing);
             let path_as_tie_breaker = Reverse(&facts.path);
             let is_original = !facts.is_partial_salvage();
             (
@@ -201,6 +192,7 @@ fn evaluate_merged_db(
         candidate.remaining_damage.extend(check_stale_root(inputs, &candidate));
     }
     candidate.remaining_damage.extend(check_merged_writes(&candidate, &wal_entries)?);
+    candidate.remaining_damage.extend(check_consistent_index(inputs, &candidate, &wal_entries));
 
     RecoveryProposal::evaluate_with_entries(inputs, candidate, Some(&wal_entries))
 }
@@ -266,6 +258,31 @@ fn check_merged_writes(
     }
 
     Ok(write_checker.finding())
+}
+
+/// Returns a finding if the consistent index of `candidate` lies beyond the WAL `entries` and beyond
+/// every other input. A damaged index would keep the last entries from being applied.
+fn check_consistent_index(
+    inputs: &RecoveryInputs<'_>,
+    candidate: &RecoveryCandidate,
+    entries: &[EntryRef<'_>],
+) -> Option<Finding> {
+    let index = candidate.state_facts(inputs)?.consistent_index;
+    let last_entry = entries.last()?.index;
+    let confirms_index = |input: &Facts| {
+        let in_wal =
+            input.log.as_ref().filter(|log| !log.is_wal_missing).map(|log| log.last().index);
+        let in_db = input.recoverable_state().map(|state| state.consistent_index);
+        // A damaged backup may be newer than every WAL.
+        in_wal.max(in_db) >= Some(index) || (input.is_backup_file && in_db.is_none())
+    };
+    let message = || {
+        format!(
+            "the consistent index of the db is {index}, but the WAL ends at entry {last_entry}. Either the WAL has lost its end, or the index is damaged and the last entries were not applied"
+        )
+    };
+    (last_entry < index && !inputs.facts.iter().any(confirms_index))
+        .then(|| unresolved_damage_finding(message()))
 }
 
 /// Whether `input` has a gap in its revisions, and no damage other than missing records.
@@ -338,7 +355,7 @@ fn has_mixed_histories(input: &Facts) -> bool {
 }
 
 fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
-    let has_checksum_mismatch = facts.has(Code::Digest);
+    let has_checksum_mismatch = facts.has_consequence(Consequence::ValuesUnverified);
 
     if has_checksum_mismatch {
         FileChecksum::Fails
@@ -347,12 +364,6 @@ fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
     } else {
         FileChecksum::Absent
     }
-}
-
-/// Whether a finding with this code also holds for a joined db. A join restores neither the keys of
-/// the v2 API, which are outside the db, nor the lost end of a WAL.
-fn survives_merge(code: Code) -> bool {
-    code == Code::V2Data || LOST_WAL_END_CODES.contains(&code)
 }
 
 /// Turns `merged_db` into a candidate, which takes its path and ids from `representative_input`.
@@ -372,20 +383,16 @@ fn candidate_from_merged_copies(
     )?;
     let applied_index = state.consistent_index;
 
-    let findings = input_facts
-        .findings()
-        .iter()
-        .filter(|finding| survives_merge(finding.code))
-        .cloned()
-        .collect();
-    let verdict = if may_lack_last_entries(input_facts) {
-        Verdict::RecoverableWithLoss
-    } else {
-        Verdict::Recoverable
-    };
+    // The join reports what it lacks of the db and the entries. The other findings of each input are
+    // judged with the omissions.
+    let findings = input_facts.findings().iter().filter(|it| {
+        !it.has_consequence(Consequence::WritesMissing)
+            && it.counts(&[Exemption::DbReplaced, Exemption::DamageIsExpected])
+    });
+    let findings = findings.cloned().collect();
     let facts = Facts {
         state: Some(StateFacts { applied: Some(applied_index), ..state }),
-        ..input_facts.clone_with_diagnosis(diagnosis_of_rebuilt_db(verdict, findings))
+        ..input_facts.clone_with_diagnosis(diagnosis_of_rebuilt_db(Verdict::Recoverable, findings))
     };
 
     Ok(RecoveryCandidate {
@@ -393,6 +400,7 @@ fn candidate_from_merged_copies(
         applied_entry_count: applied_index.saturating_sub(start_index),
         remaining_damage: join_report.unverified_data.clone(),
         merged_copies_report: Some(join_report),
+        replaces_db: true,
         ..RecoveryCandidate::from_unchanged_input(inputs, representative_input.index)
     })
 }

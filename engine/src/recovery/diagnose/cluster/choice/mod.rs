@@ -15,7 +15,7 @@
 
 pub(super) mod backup_standing;
 pub(super) mod best_state;
-mod candidate;
+pub(super) mod candidate;
 pub(super) mod choose;
 pub(super) mod final_checks;
 mod joined_candidates;

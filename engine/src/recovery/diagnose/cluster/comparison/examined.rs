@@ -11,7 +11,7 @@ use super::{
     read_facts::{RaftFacts, read_raft_facts, read_state_facts},
 };
 use crate::{
-    base::finding::{self, Code, Finding, Place, Severity},
+    base::finding::{self, Code, Exemption, Finding, Place, Severity},
     base::ids::{ClusterId, MemberId},
     base::limits::Limits,
     base::parallel,
@@ -352,7 +352,9 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
         let has_lost_pages = decompressed.checked.has_loss;
         if has_lost_pages {
             // What the lost pages do to the database is only a consequence.
-            *diagnosis = salvage_only_diagnosis(Vec::new());
+            let mut findings = std::mem::take(&mut diagnosis.findings);
+            findings.retain(|it| it.counts(&[Exemption::DbReplaced, Exemption::DamageIsExpected]));
+            *diagnosis = salvage_only_diagnosis(findings);
         }
         diagnosis.findings.extend_from_slice(&decompressed.checked.findings);
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 pub use super::log_facts::{Conf, LogFacts, Position};
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Code, Consequence, Finding, Severity},
     base::ids::{ClusterId, MemberId},
     input::clock::Bounds,
     input::member::Stray,
@@ -157,6 +157,11 @@ impl Facts {
         self.findings().iter().any(|finding| finding.code == code)
     }
 
+    /// Whether one of its findings has this consequence.
+    pub(crate) fn has_consequence(&self, consequence: Consequence) -> bool {
+        self.findings().iter().any(|finding| finding.has_consequence(consequence))
+    }
+
     /// Returns the facts about the WAL. Unlike `log`, this is `None` if all facts come from the db.
     pub(super) fn wal_facts(&self) -> Option<&LogFacts> {
         self.log.as_ref().filter(|log| !log.is_wal_missing)
@@ -198,11 +203,9 @@ impl Facts {
     /// changed values or missing writes. Differences that were not rated as damage do not count.
     pub(crate) fn db_contradicts_wal(&self) -> bool {
         self.findings().iter().any(|finding| {
-            let is_db_wal_mismatch = matches!(
-                finding.code,
-                Code::ValueChanged | Code::WriteNotInDb | Code::RevisionsLost | Code::LogDiffers
-            );
-            is_db_wal_mismatch && finding.severity == Severity::Damage
+            finding.severity == Severity::Damage
+                && finding.is_about_whole_db()
+                && finding.has_consequence(Consequence::RecordsWrong)
         })
     }
 

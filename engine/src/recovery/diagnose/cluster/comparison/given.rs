@@ -21,6 +21,8 @@ pub(crate) struct RecoverySettings {
     pub quota_bytes: Option<u64>,
     /// Whether the caller prefers the newest state, even with holes.
     pub prefers_salvage: bool,
+    /// Whether the caller wants an earlier revision, so that later writes do not matter.
+    pub has_chosen_revision: bool,
     /// Whether the answer names the neighbouring releases that refuse a data dir.
     pub checks_adjacent_releases: bool,
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
