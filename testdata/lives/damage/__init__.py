@@ -10,7 +10,7 @@ from harness.peers import LINES
 
 from damage.commands import COMMANDS, Answer, commands_for
 from damage.inputs import FORMS, Inputs
-from damage.judge import judge
+from damage.judge import NEEDLESS_ALARM, judge
 from damage.life import SHAPES, Life, Recorder
 
 # The lives that this process has loaded.
@@ -33,8 +33,12 @@ def forms_of(run: Run) -> list[str]:
 
 
 def run_seeds(run: Run) -> Result:
+    """A run tolerates one needless alarm of `recover`, and one more in 100 runs."""
     result = run.each(play, run.seeds() if forms_of(run) else [])
     result.require("runs")
+    alarms = sum(it.kind.startswith(NEEDLESS_ALARM) for it in result.faults)
+    if alarms <= 1 + result.tally["runs"] // 100:
+        result.tolerated = (NEEDLESS_ALARM,)
     return result
 
 

@@ -15,12 +15,14 @@ such damage affects:
 - **The end of a WAL** is lost as in a crash: zeros reach into the last entry, the last
   segment ends between two records, or the length of the last record has changed. The db
   is not ahead of the rest, and no other input has the writes.
+- **A member's `snap/db`** is named, and no WAL segment is left beside it.
 - **The last WAL chunk** of a continuous archive is missing, and no name of another chunk
   shows its entries.
 
 The manual gives `get`, `keys`, `find`, `history` and `log` two further limits, unless
 they run with `--salvage`. They need not compare the records with the WAL, or check the
-versions of a key. Neither limit covers a data dir whose db has lost its newest records.
+fields and versions of the records. Neither limit covers a data dir whose db has lost its
+newest records.
 
 These are faults too:
 
@@ -43,6 +45,7 @@ from damage.limits import Limits
 
 # A WAL has an undamaged end if so many of its last records are undamaged.
 END_RECORDS = 4
+NEEDLESS_ALARM = "recover fails although"
 
 
 def why_recoverable(inputs: Inputs) -> str | None:
@@ -80,7 +83,7 @@ def judge(inputs: Inputs, answer: Answer, place: str, result: Result) -> None:
     elif (
         is_failure and answer.command == "recover" and (why := why_recoverable(inputs))
     ):
-        result.fault(f"recover fails although {why}", place, said)
+        result.fault(f"{NEEDLESS_ALARM} {why}", place, said)
 
     if not answer.is_claim:
         result.tally["alarms"] += 1

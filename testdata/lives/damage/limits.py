@@ -22,9 +22,11 @@ CHANGED = "undetectable: a changed record that no other file has"
 LOST = "undetectable: lost or outdated records that no other file has"
 SETTING = "undetectable: a changed lease or setting that no other file has"
 WAL_END = "undetectable: the end of a WAL is lost as in a crash"
+DB_ALONE = "undetectable: the named db has no WAL segment beside it"
 ARCHIVE_END = "undetectable: the last WAL chunk of a continuous archive is missing"
 ONLY_WAL = "limit of reading commands: only a comparison with the WAL reveals it"
 ONLY_VERSIONS = "limit of reading commands: only the versions of a key reveal it"
+ONLY_FIELDS = "limit of reading commands: only the fields of a record reveal it"
 CONSISTENT_INDEX = b"meta", b"consistent_index"
 
 
@@ -58,8 +60,12 @@ def is_record(name: bytes, value: bytes) -> bool:
     return is_put and {1, 2, 4} <= set(types) and types.items() <= expected.items()
 
 
+def has_well_formed_records(db: Db) -> bool:
+    return all(is_record(*it) for it in db.content()[b"key"].items())
+
+
 def is_plausible(db: Db, intact: Db, compacted: int) -> bool:
-    """Whether the db is whole, with well-formed records and no missing revision."""
+    """Whether the db is whole, and no revision is missing."""
     if len(db.data) < db.size or db.buckets.keys() != intact.buckets.keys():
         return False
     first, second = (db.unpack("<64xQ", it * db.page_size)[0] for it in (0, 1))
@@ -68,8 +74,7 @@ def is_plausible(db: Db, intact: Db, compacted: int) -> bool:
     records = db.content()[b"key"]
     floor = max(compacted, 1)
     later = {revision_of(it) for it in records if revision_of(it) > floor}
-    is_dense = len(later) == max(later, default=floor) - floor
-    return is_dense and all(is_record(*it) for it in records.items())
+    return len(later) == max(later, default=floor) - floor
 
 
 def has_consistent_versions(db: Db, compacted: int) -> bool:
@@ -125,6 +130,9 @@ class Limits:
 
     def of_wal(self, source: Source, edit: Edit) -> Iterator[Limit]:
         wal = intact_wal(source.intact)
+        is_db_named = self.inputs.form == "snap-db"
+        if is_db_named and not any(self.inputs.work.glob("*/member/wal/*.wal")):
+            yield self.lost_end(DB_ALONE, source, wal.last_index)
         if edit.kind == MISSING or not edit.hits(wal.entry_records[-1]):
             return
         first, at = next(filter(edit.hits, wal.records)), min(edit.patches)
@@ -151,6 +159,10 @@ class Limits:
             except Corrupt:
                 return
         if not is_plausible(db, intact, compacted):
+            return
+        if not has_well_formed_records(db):
+            if self.is_reading:
+                yield Limit(ONLY_FIELDS, {"", *(it.key for it in intact.changes())})
             return
         old, new = intact.content(), db.content()
         changed = {
