@@ -274,8 +274,8 @@ pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verifi
     check_unread_parts(input, verification);
     check_marks(input, verification);
 
-    // Whatever has no check of its own still counts.
-    let lost_commit = input.lost_commit();
+    // Whatever has no check of its own still counts. Other damage may explain an invalid meta page.
+    let lost_commit = input.lost_commit().filter(|_| verification.is_sound());
     let is_unreported = |finding: &&Finding| {
         !Integrity::of_files([*finding]).is_intact()
             && verification.findings.iter().all(|it| it.code != finding.code)
