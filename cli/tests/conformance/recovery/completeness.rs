@@ -128,6 +128,13 @@ fn truncated_tar(dir: &Path) -> Result<()> {
     cut("late.tar", &|file| Ok(offset_of(file, "order 199 ")? + 4096))?;
     desk.expect("etcdsnap recover late.tar --output late.db", 0, &["200 keys"])?;
     ensure!(served(&desk, "late.db")? == values);
+
+    // A zeroed header looks like the first half of the end marker, and hides the following files.
+    desk.ok(&format!("tar -cf db-first.tar m1/member/snap {SEGMENT}"))?;
+    edit(&desk, "db-first.tar", "zeroed.tar", |file| {
+        offset_of(file, SEGMENT).map(|header| file[header..header + 512].fill(0))
+    })?;
+    desk.expect("etcdsnap recover zeroed.tar --output zeroed.db", 1, &["archive-cut"])?;
     Ok(())
 }
 

@@ -22,10 +22,7 @@ use super::{
 };
 use crate::{
     base::{progress::Progress, source::Pieces},
-    input::{
-        container::ReadAt,
-        datadir::{MemberFile, is_tar},
-    },
+    input::{container::ReadAt, datadir::MemberFile},
 };
 
 /// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer
@@ -83,7 +80,7 @@ impl Layer {
             _ if is_encrypted(head) => Some(Self::Encrypted),
             Some(transit) => Some(Self::Transit(transit)),
             #[cfg(feature = "archives")]
-            None if is_tar(head) => Some(Self::Tar),
+            None if crate::input::datadir::is_tar(head) => Some(Self::Tar),
             #[cfg(feature = "deflate")]
             None if super::stream::is_zip(head) => Some(Self::Zip),
             None if let Some(error) = missing_feature(head) => Some(Self::Unsupported(error)),

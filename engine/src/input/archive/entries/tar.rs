@@ -18,6 +18,8 @@ use crate::input::archive::{
 /// extensions in memory.
 const MAX_HEADER_BYTES: u64 = 4 << 20;
 
+const BLOCK_BYTES: u64 = 512;
+
 /// Visits each file, and returns whether the visitor has kept one.
 pub(in crate::input::archive) fn tar(
     walk: &Walk<'_>,
@@ -30,9 +32,10 @@ pub(in crate::input::archive) fn tar(
     let mut archive =
         Archive::new(Metered { input, allowed_bytes: &allowed_bytes, has_ended: &has_ended });
 
-    let mut has_kept = false;
+    let (mut has_kept, mut is_readable) = (false, true);
     for entry in archive.entries()? {
         let Ok(mut entry) = entry.map_err(|error| walk.record_error(&place.name, error)) else {
+            is_readable = false;
             break;
         };
         allowed_bytes.set(u64::MAX);
@@ -52,7 +55,16 @@ pub(in crate::input::archive) fn tar(
     }
 
     // The `tar` crate stops at the end marker, so it only reaches the end of an input without one.
-    walk.lacks_end_marker.set(walk.lacks_end_marker.get() || has_ended.get());
+    let mut lacks_end_marker = has_ended.get();
+    if is_readable && !lacks_end_marker {
+        // The marker has two blocks of zeros, but the crate stops at one, even at a zeroed header.
+        let mut second_block = Vec::new();
+        if let Err(error) = archive.into_inner().take(BLOCK_BYTES).read_to_end(&mut second_block) {
+            walk.record_error(&place.name, error);
+        }
+        lacks_end_marker = second_block.iter().any(|&byte| byte != 0);
+    }
+    walk.lacks_end_marker.set(walk.lacks_end_marker.get() || lacks_end_marker);
     Ok(has_kept)
 }
 
