@@ -9,9 +9,12 @@ use std::{
 use tar::{Archive, Entry, EntryType};
 
 use super::sparse::Sparse;
-use crate::input::archive::{
-    Error,
-    walk::{Place, Visit, Walk},
+use crate::input::{
+    archive::{
+        Error,
+        walk::{Place, Visit, Walk},
+    },
+    datadir::is_tar,
 };
 
 /// Maximum length of the headers of one entry, because the `tar` crate holds long names and other
@@ -57,15 +60,33 @@ pub(in crate::input::archive) fn tar(
     // The `tar` crate stops at the end marker, so it only reaches the end of an input without one.
     let mut lacks_end_marker = has_ended.get();
     if is_readable && !lacks_end_marker {
-        // The marker has two blocks of zeros, but the crate stops at one, even at a zeroed header.
-        let mut second_block = Vec::new();
-        if let Err(error) = archive.into_inner().take(BLOCK_BYTES).read_to_end(&mut second_block) {
-            walk.record_error(&place.name, error);
-        }
-        lacks_end_marker = second_block.iter().any(|&byte| byte != 0);
+        lacks_end_marker =
+            continues_after_zeros(archive.into_inner().input).unwrap_or_else(|error| {
+                walk.record_error(&place.name, error);
+                false
+            });
     }
     walk.lacks_end_marker.set(walk.lacks_end_marker.get() || lacks_end_marker);
     Ok(has_kept)
+}
+
+/// Whether the archive continues in `rest`, which follows a block of zeros. The `tar` crate takes
+/// any such block for the end marker, even a zeroed header. Other bytes may follow a real marker,
+/// but they are not followed by a second one.
+fn continues_after_zeros(rest: &mut dyn Read) -> io::Result<bool> {
+    let mut rest = io::BufReader::new(rest);
+    let (mut block, mut is_marker_whole, mut has_data) = (Vec::new(), false, false);
+    loop {
+        block.clear();
+        if rest.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? == 0 {
+            return Ok(false);
+        }
+        let is_zero = block.iter().all(|&byte| byte == 0);
+        if (is_zero && has_data) || !(is_zero || is_marker_whole) || is_tar(&block) {
+            return Ok(true);
+        }
+        (is_marker_whole, has_data) = (true, !is_zero);
+    }
 }
 
 /// Visits `entry` if it is a regular or sparse file, and returns whether the visitor has kept it.
