@@ -296,6 +296,10 @@ impl<'a> Log<'a> {
             if is_newest && matches!(self.end, LogEnd::Damaged(_, Damage::Record(_))) {
                 self.last_damaged = last_damaged_kind(segment.bytes, start);
             }
+            if matches!(self.end, LogEnd::Torn(_)) && self.has_lost_alignment(stop) {
+                let damage = Damage::Padding { records: 0, entries: None, is_refused: false };
+                self.end = LogEnd::Damaged(at, damage);
+            }
             return;
         };
 
@@ -331,6 +335,15 @@ impl<'a> Log<'a> {
             // A server also mistakes these zeros for the end and truncates the segment here.
             self.end = LogEnd::Torn(at);
         }
+    }
+
+    /// Whether the log stops between two words, although its records are padded. An interrupted
+    /// write cannot cause that. etcd 2.x does not pad its records.
+    fn has_lost_alignment(&self, stop: Stop) -> bool {
+        let is_aligned = |offset: u64| offset.is_multiple_of(frame::WORD_BYTES);
+        !is_aligned(stop.offset)
+            && !self.entries.is_empty()
+            && self.entries.iter().all(|logged| is_aligned(logged.offset))
     }
 
     /// Adds the records after the end if checksums prove that no entry is missing before or between
