@@ -277,11 +277,14 @@ pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verifi
     // Whatever has no check of its own still counts. Other damage may explain an invalid meta page.
     let lost_commit = input.lost_commit().filter(|_| verification.is_sound());
     let is_unreported = |finding: &&Finding| {
-        !Integrity::of_files([*finding]).is_intact()
-            && verification.findings.iter().all(|it| it.code != finding.code)
+        let repeats =
+            |it: &Finding| it.code == finding.code && !Integrity::of_files([it]).is_intact();
+        !Integrity::of_files([*finding]).is_intact() && !verification.findings.iter().any(repeats)
     };
     let unreported =
         Vec::from_iter(input.remarks().iter().chain(&lost_commit).filter(is_unreported).cloned());
+    // A milder finding with the same code describes the same damage.
+    verification.findings.retain(|it| unreported.iter().all(|worse| worse.code != it.code));
     verification.add_findings_outside_checks(unreported);
 }
 
