@@ -16,6 +16,7 @@ use crate::support::{
 };
 
 const SEGMENT: &str = "m1/member/wal/0000000000000000-0000000000000000.wal";
+const DB: &str = "m1/member/snap/db";
 /// With this, the db lags behind the WAL, as after a crash under load.
 const LAGGING_DB: [&str; 2] = ["--backend-batch-interval", "1h"];
 
@@ -33,6 +34,9 @@ pub fn trials(suite: &mut Suite) {
     );
     suite.add("completeness::salvage_and_find_report_a_damaged_wal", needs(), damaged_wal);
     suite.add("completeness::an_unchecked_wal_record_replaces_no_value", needs(), unchecked_record);
+    suite.add("completeness::a_wrong_padding_count_is_no_interrupted_write", needs(), padding);
+    suite.add("completeness::a_complete_wal_replaces_a_db_without_its_index", needs(), lost_index);
+    suite.add("completeness::verify_reports_an_overwritten_newest_meta_page", needs(), lost_meta);
 }
 
 /// A member in `m1`, and the values that it has acknowledged.
@@ -131,10 +135,13 @@ fn truncated_tar(dir: &Path) -> Result<()> {
 
     // A zeroed header looks like the first half of the end marker, and hides the following files.
     desk.ok(&format!("tar -cf db-first.tar m1/member/snap {SEGMENT}"))?;
-    edit(&desk, "db-first.tar", "zeroed.tar", |file| {
-        offset_of(file, SEGMENT).map(|header| file[header..header + 512].fill(0))
-    })?;
-    desk.expect("etcdsnap recover zeroed.tar --output zeroed.db", 1, &["archive-cut"])?;
+    for zeros in [512, 4096] {
+        edit(&desk, "db-first.tar", "zeroed.tar", |file| {
+            offset_of(file, SEGMENT).map(|header| file[header..header + zeros].fill(0))
+        })?;
+        let recover = format!("etcdsnap recover zeroed.tar --output zeroed-{zeros}.db");
+        desk.expect(&recover, 1, &["archive-cut"])?;
+    }
     Ok(())
 }
 
@@ -219,4 +226,57 @@ fn unchecked_record(dir: &Path) -> Result<()> {
     let listed = desk.expect("etcdsnap wal m1", 1, &["order 031 costs 100"])?;
     ensure!(!listed.contains("costs 900"), "{listed}");
     Ok(())
+}
+
+fn padding(dir: &Path) -> Result<()> {
+    let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &LAGGING_DB)?);
+    writer.put(0..20, 0)?;
+    writer.kill()?;
+
+    // The last entry is damaged too, so no intact entry shows that the WAL continues.
+    edit(&desk, SEGMENT, SEGMENT, |file| {
+        let value = offset_of(file, "order 019 ")?;
+        let previous = start_of_frame(file, start_of_frame(file, value)? - 1)?;
+        let word = &mut file[previous + 7];
+        *word = if *word == 0x81 { 0x82 } else { 0x81 };
+        file[value..value + 4096].fill(0);
+        Ok(())
+    })?;
+    desk.expect("etcdsnap verify m1", 1, &["wrong padding count"]).map(drop)
+}
+
+fn lost_index(dir: &Path) -> Result<()> {
+    let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &[])?);
+    writer.put(0..50, 0)?;
+    writer.snapshot(&desk, "commits-the-db.db")?;
+    let values = writer.kill()?;
+
+    edit(&desk, DB, DB, |file| {
+        while let Ok(offset) = offset_of(file, "consistent_index") {
+            file[offset] ^= 1;
+        }
+        Ok(())
+    })?;
+    desk.expect("etcdsnap verify m1", 1, &["lost its consistent index"])?;
+    desk.expect("etcdsnap recover m1 --output whole.db", 0, &["50 keys"])?;
+    ensure!(served(&desk, "whole.db")? == values);
+    Ok(())
+}
+
+fn lost_meta(dir: &Path) -> Result<()> {
+    const PAGE: usize = 4096;
+    const TXID: usize = 64;
+    let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &[])?);
+    writer.put(0..50, 0)?;
+    writer.snapshot(&desk, "commits-the-db.db")?;
+    writer.kill()?;
+
+    edit(&desk, DB, "lone.db", |file| {
+        let txid =
+            |meta: usize| file[meta + TXID..].first_chunk().map(|it| u64::from_le_bytes(*it));
+        let newest = if txid(0) > txid(PAGE) { 0 } else { PAGE };
+        file.copy_within(2 * PAGE..3 * PAGE, newest);
+        Ok(())
+    })?;
+    desk.expect("etcdsnap verify lone.db", 1, &["the latest writes may be missing"]).map(drop)
 }

@@ -136,6 +136,12 @@ pub enum BootError {
         /// Consistent index of the db.
         consistent_index: u64,
     },
+    /// The db has keys, but does not say which entries it contains. Even a restore writes an index.
+    #[error("the db is at revision {revision}, but has lost its consistent index")]
+    IndexLost {
+        /// Revision of the db.
+        revision: i64,
+    },
     /// The log did not write the newest values in the db.
     #[error(
         "cannot find {values} of the db's newest values in the WAL: the db and the WAL have diverged"

@@ -264,7 +264,11 @@ pub fn target(
     let target = boot.target(log, consistent_index, until)?;
 
     if boot.base == Base::Db && has_too_many_revisions(log, consistent_index, revision) {
-        return Err(BootError::OtherHistory { revision, consistent_index }.into());
+        return Err(match consistent_index {
+            0 => BootError::IndexLost { revision },
+            _ => BootError::OtherHistory { revision, consistent_index },
+        }
+        .into());
     }
     if boot.base == Base::Db
         && boot.broken.is_none()

@@ -6,7 +6,8 @@ use super::{
     Way,
     damaged_log::{CommonRecords, compare_with_wal_prefix, is_replay_deterministic},
     key_differences::{
-        KeySpaceDifference, MAX_LISTED_RECORDS, describe_record, find_key_space_difference,
+        KeySpaceDifference, MAX_LISTED_RECORDS, compare_current_revisions, describe_record,
+        find_key_space_difference,
     },
     records,
     replayed::{CheckedDb, ReplayMismatch, none_if_wal_unusable},
@@ -203,7 +204,7 @@ fn compare_with_complete_wal(
     progress: &dyn Progress,
 ) -> Result<WalComparisonOutcome, AgainstError> {
     let rebuilt = opened.rebuild_from_wal(replay.applied_to(), options, progress)?;
-    let comparison = compare_with_rebuilt_db(opened, &rebuilt, progress);
+    let comparison = compare_with_rebuilt_db(opened, &rebuilt, options, progress);
     rebuilt.check()?;
     let mut comparison = comparison?;
 
@@ -362,6 +363,7 @@ fn escalate_unproven_notes(
 fn compare_with_rebuilt_db(
     opened: &Opened,
     rebuilt: &Opened,
+    options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
     let Some(rebuild_report) = rebuilt.wal_replay() else { return Ok(None) };
@@ -371,7 +373,8 @@ fn compare_with_rebuilt_db(
 
     let mut findings = Vec::new();
     if let Some(difference) = find_key_space_difference(&from_db, &from_wal, progress)? {
-        findings.push(explainer.explain_key_difference(difference));
+        let lost_end = find_lost_end_of_file(opened, &difference, options, progress)?;
+        findings.push(explainer.explain_key_difference(lost_end.unwrap_or(difference)));
     } else if opened.wal_replay().is_some_and(Report::has_applied_whole_wal)
         && is_replay_deterministic(rebuild_report)
     {
@@ -388,6 +391,26 @@ fn compare_with_rebuilt_db(
     findings.dedup();
 
     Ok(Some(Against::full_comparison(findings)))
+}
+
+/// Returns the revisions that the db file has lost at its end, if they explain `difference`. The
+/// replay of later entries uses these revisions again, so the loss looks like another history.
+fn find_lost_end_of_file(
+    opened: &Opened,
+    difference: &KeySpaceDifference,
+    options: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Option<KeySpaceDifference>, AgainstError> {
+    let Some(replay) = opened.wal_replay() else { return Ok(None) };
+    let file_revision = replay.revision_before_replay;
+    if difference.first_revision != file_revision.checked_add(1) {
+        return Ok(None);
+    }
+
+    let expected = opened.rebuild_from_wal(replay.consistent_index, options, progress)?;
+    let expected_revision = expected.known_current_revision().filter(|it| *it > file_revision);
+    expected.check()?;
+    Ok(expected_revision.and_then(|expected| compare_current_revisions(file_revision, expected)))
 }
 
 /// Returns the ways to read the member that may give the right data, or `None` if no finding is

@@ -186,7 +186,10 @@ fn find_misplaced_record(
 }
 
 /// Reports the revisions at the end that only the db or only the WAL has.
-fn compare_current_revisions(db_revision: i64, wal_revision: i64) -> Option<KeySpaceDifference> {
+pub(super) fn compare_current_revisions(
+    db_revision: i64,
+    wal_revision: i64,
+) -> Option<KeySpaceDifference> {
     let first = db_revision.min(wal_revision).saturating_add(1);
     let last = db_revision.max(wal_revision);
     let revisions = counted(db_revision.abs_diff(wal_revision), "revision", "revisions");

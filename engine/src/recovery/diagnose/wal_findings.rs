@@ -188,6 +188,12 @@ fn report_lost_restored_data(restore_index: u64, diagnosis: &mut DiagnosisBuilde
 /// Reports why the WAL could not be applied to the db, and offers each of the two alone if it is of
 /// use.
 fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut DiagnosisBuilder) {
+    let is_index_lost = matches!(*failure.error, Error::Boot(BootError::IndexLost { .. }));
+    if is_index_lost && opened.wal().is_some_and(|wal| wal.can_rebuild_db()) {
+        diagnosis.recovery_methods = vec![Way::FromWal];
+        return diagnosis.add_damage(Verdict::Recoverable, Code::DbDamaged, failure.to_string());
+    }
+
     let code = replay_failure_code(failure);
     diagnosis.recovery_methods.clear();
     let is_db_missing_restored_data = code == Code::RestoredLog;
@@ -258,9 +264,11 @@ pub(super) fn replay_failure_code(failure: &NotReplayed) -> Code {
         Error::Boot(BootError::LogBehind { .. }) => Code::WalBehind,
         Error::Boot(BootError::Foreign { .. }) => Code::ForeignWal,
         // The db and the WAL have diverged, as when a db is restored next to the old WAL.
-        Error::Boot(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => {
-            Code::RestoredDb
-        }
+        Error::Boot(
+            BootError::OtherHistory { .. }
+            | BootError::OtherValues { .. }
+            | BootError::IndexLost { .. },
+        ) => Code::RestoredDb,
         Error::Boot(BootError::RestoredLog { .. }) => Code::RestoredLog,
         _ => Code::Replay,
     }

@@ -135,7 +135,11 @@ fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hi
     let has_db_to_salvage = !matches!(db_state, Some(DbState::Missing | DbState::Blank));
 
     match reason.boot() {
-        Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => Hint::DbOrLog,
+        Some(
+            BootError::OtherHistory { .. }
+            | BootError::OtherValues { .. }
+            | BootError::IndexLost { .. },
+        ) => Hint::DbOrLog,
         Some(BootError::RestoredLog { .. }) => Hint::LogAlone,
         Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => Hint::OtherEnd,
         Some(BootError::NoBase { .. }) if has_db_to_salvage => Hint::Salvage,
