@@ -97,7 +97,9 @@ class Answer:
         """Whether it says that the answer is right and complete."""
         first = self.outputs[0]
         if self.command == "doctor" and first.stdout:
-            return json.loads(first.stdout)["verdict"] in ("healthy", "recoverable")
+            answer = json.loads(first.stdout)
+            is_read = all(it["verdict"] != "unreadable" for it in answer["members"])
+            return is_read and answer["verdict"] in ("healthy", "recoverable")
         return not self.is_alarm
 
     def run(self, command: str, *words: str) -> Output:

@@ -131,7 +131,7 @@ class Limits:
     def of_wal(self, source: Source, edit: Edit) -> Iterator[Limit]:
         wal = intact_wal(source.intact)
         is_db_named = self.inputs.form == "snap-db"
-        if is_db_named and not any(self.inputs.work.glob("*/member/wal/*.wal")):
+        if is_db_named and not any(self.inputs.work.glob("cp*/member/wal/*.wal")):
             yield self.lost_end(DB_ALONE, source, wal.last_index)
         if edit.kind == MISSING or not edit.hits(wal.entry_records[-1]):
             return
