@@ -54,8 +54,8 @@ pub fn advice(hint: Hint) -> String {
         Hint::StopServer => format!("{} ({SAVE_FROM_SERVER})", diagnose::RUNNING),
         Hint::EmptyValues => "dump the keys again without --keys-only. If the values really are empty, pass --allow-empty-values".to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
-        Hint::BumpAndMark => "pass both --bump-revision and --mark-compacted, or neither".to_owned(),
-        Hint::NewTokenAndBump { token, bump } => format!("on every node, restore with --initial-cluster-token after-{token:x} --bump-revision {bump} --mark-compacted"),
+        Hint::BumpAndMark => "omit --mark-compacted, or --bump-revision 0".to_owned(),
+        Hint::NewTokenAndBump { token, bump } => format!("on every node, including those on which this restore has succeeded, restore with --initial-cluster-token after-{token:x} --bump-revision {bump}"),
         Hint::OtherDataDir => "choose another directory with --data-dir (or with --output for `salvage`)".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
         Hint::RecoverFolder => "run `etcdsnap recover` on the directory to compare all of its files and find the newest data".to_owned(),
@@ -114,7 +114,7 @@ pub fn remedies(code: Code) -> &'static [&'static str] {
         Code::MembersChanged => &["--initial-cluster"],
         Code::OldWalDir => &["etcd --wal-dir"],
         Code::RefusingServers => &["restore --for-etcd"],
-        Code::RevisionLower => &["--bump-revision", "--mark-compacted"],
+        Code::RevisionLower => &["--bump-revision"],
         Code::RevisionsLost | Code::ValueChanged => &["etcdsnap recover"],
         Code::SameClusterId => &["--initial-cluster-token"],
         Code::Transit => &["etcdsnap convert FILE OUT"],
@@ -146,9 +146,7 @@ pub fn command(action: Action) -> &'static str {
         }
         Action::RepairMembership => "etcdsnap repair-membership PATH OUT",
         Action::Restore => "etcdsnap restore PATH --data-dir DIR",
-        Action::RestoreHigherRevision => {
-            "etcdsnap restore PATH --data-dir DIR --bump-revision N --mark-compacted"
-        }
+        Action::RestoreHigherRevision => "etcdsnap restore PATH --data-dir DIR --bump-revision N",
         Action::RestoreUnchecked => "etcdsnap restore PATH --data-dir DIR --skip-hash-check",
         Action::RestoreWithoutAlarms => "etcdsnap restore PATH --data-dir DIR --clear-alarms",
         Action::RestoreWithoutDowngrade => {

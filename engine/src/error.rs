@@ -81,7 +81,7 @@ pub enum Hint {
     StopServer,
     /// Save a snapshot, which can go into a stream; what this job writes cannot.
     SaveIntoStream,
-    /// Raise the revision and mark it as compacted, or do neither.
+    /// Raise the revision, or do not ask to mark it as compacted.
     BumpAndMark,
     /// Restore every node with a new token and a larger revision bump.
     NewTokenAndBump {

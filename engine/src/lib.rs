@@ -172,7 +172,10 @@ pub mod archive {
 /// WAL, and returns an interval for each revision. Without evidence, an end of that interval is
 /// unknown.
 pub mod clock {
-    pub use crate::input::clock::{Bound, Bounds, Clock, Source, Start};
+    pub use crate::input::{
+        clock::{Bound, Bounds, Clock, Source, Start},
+        timelines::Restore,
+    };
 }
 
 /// Reads and writes the compressed snapshot: a zstd file in the seekable format, with metadata,

@@ -6,8 +6,9 @@ import damage
 import failpoints
 import incidents
 import outages
+import rollbacks
 import statements
 from harness.campaign import main
 
 if __name__ == "__main__":
-    sys.exit(main([outages, statements, failpoints, incidents, damage]))
+    sys.exit(main([outages, statements, failpoints, incidents, damage, rollbacks]))

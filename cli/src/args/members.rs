@@ -47,12 +47,10 @@ pub struct Restore {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub skip_hash_check: bool,
-    /// Bump the revision by N, so that clients never see a revision twice. Requires --mark-compacted. 0 keeps the revision. [default: 1000000000 for Kubernetes data and with --rev or --before, otherwise 0]
+    /// Bump the revision by N, so that clients never see a revision twice. 0 keeps the revision and the history. [default: 1000000000, or more after an earlier restore]
     #[arg(long, value_name = "N")]
     pub bump_revision: Option<u64>,
-    /// Mark the bumped revision as compacted. Required with --bump-revision.
-    ///
-    /// Watches then end instead of missing events, and the history is left out.
+    /// Accepted as in etcdutl. A bumped revision is always marked as compacted.
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub mark_compacted: bool,
@@ -151,10 +149,10 @@ pub struct Salvage {
     /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
     pub for_etcd: Option<ReleaseLine>,
-    /// Bump the revision by N, so that clients never see the same revision twice. 0 keeps the revision. [default: 1000000000 for Kubernetes data, otherwise 0]
+    /// Bump the revision by N, so that clients never see the same revision twice. 0 keeps the revision and the history. [default: 1000000000]
     #[arg(long, value_name = "N")]
     pub bump_revision: Option<u64>,
-    /// Mark the bumped revision as compacted. Required with --bump-revision.
+    /// Accepted as in restore. A bumped revision is always marked as compacted.
     #[arg(long)]
     pub mark_compacted: bool,
     /// The owner of the created files, by name or number. `USER:` means the user's login group.

@@ -161,6 +161,8 @@ impl MissingKeys<'_> {
             Ok(taken) if taken.answer.is_all_uncertain() => {
                 return self.context.warn("note: the files do not prove that etcd accepted these values. `etcdsnap history --past` shows them, and `etcdsnap put-back` can restore the keys from an older backup");
             }
+            // A restore has removed the key, and no revision precedes its bump.
+            Err(_) if is_continuous(self.path, &self.reading.unpacking) => return,
             _ => self.put_back_command(&before.which, moment_flags),
         };
         match line {

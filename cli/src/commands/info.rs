@@ -21,8 +21,15 @@ use crate::{
 };
 
 /// The rows that need `--verbose` if they are zero or do not apply.
-const OPTIONAL_ROWS: [&str; 6] =
-    ["Downgrade to", "Entries replayed", "Not known to be committed", "Leases", "Alarms", "Users"];
+const OPTIONAL_ROWS: [&str; 7] = [
+    "Restored",
+    "Downgrade to",
+    "Entries replayed",
+    "Not known to be committed",
+    "Leases",
+    "Alarms",
+    "Users",
+];
 
 /// Prints the description, and any damage that was found.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
@@ -149,6 +156,7 @@ fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<S
         ("Entries replayed", info.entries_replayed.to_string()),
         ("Not known to be committed", info.entries_uncommitted.to_string()),
         ("Servers started", start_times(info)),
+        ("Restored", or_dash(info.restored)),
         ("Cluster id", or_dash(info.cluster_id.as_ref())),
         ("Member id", or_dash(info.member_id.as_ref())),
         ("Members", if_known("members", info.members.to_string())),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
+    datadir::Kind,
     finding::Code,
     internal::{metrics::Metrics, writing::sources},
     jobs::{
@@ -31,6 +32,7 @@ use crate::{
     input,
     output::{self, Judgement, Table, Verdict, escape},
     passphrase,
+    request::Request,
 };
 
 /// The results that go into the metrics. They are collected as the run proceeds, so that a later
@@ -42,6 +44,7 @@ struct SaveStatistics {
     revision_drops: Option<usize>,
     /// The number of backups that count towards no `--keep` flag.
     uncounted_backups: Option<usize>,
+    backups_before_restore: Option<usize>,
 }
 
 /// One run of `save`.
@@ -104,10 +107,12 @@ impl SaveStatistics {
     fn record_pruning(&mut self, pruned: &Pruned) {
         self.revision_drops = Some(pruned.falls.len());
         self.uncounted_backups = Some(pruned.uncounted().count());
+        self.backups_before_restore = Some(pruned.before_restore.unwrap_or_default().backups);
     }
 
     fn write_metrics(&self, mut metrics: Metrics, is_success: bool) -> Result<()> {
         metrics.folder(self.revision_drops, self.uncounted_backups);
+        metrics.before_restore(self.backups_before_restore);
         Ok(metrics.finish_save(self.saved.as_ref(), is_success)?)
     }
 }
@@ -191,7 +196,8 @@ impl SaveCommand<'_> {
 
         let json = match self.apply_retention_policy(options, saved)? {
             Some(pruned) => {
-                summary.details = render_removed_backups(&pruned);
+                summary.details = render_removed_backups(&pruned)
+                    + &render_backups_before_restore(self.args, saved, &pruned);
                 output::json(&SavedAndPruned { saved: json_body, pruned: &pruned })?
             }
             None => output::json(&json_body)?,
@@ -302,6 +308,36 @@ fn render_removed_backups(pruned: &Pruned) -> String {
 
     let kept_count = pruned.backups.iter().filter(|decision| !decision.removed).count();
     text + &format!("backups kept: {kept_count}\n")
+}
+
+/// Counts the backups from before a restore, and prints the command that prunes them.
+fn render_backups_before_restore(args: &args::Save, saved: &Saved, pruned: &Pruned) -> String {
+    const KEEP_FLAGS: [&str; 7] = [
+        "--keep-last",
+        "--keep-hourly",
+        "--keep-daily",
+        "--keep-weekly",
+        "--keep-monthly",
+        "--keep-yearly",
+        "--keep-within",
+    ];
+
+    let Some(before) = pruned.before_restore else { return String::new() };
+    let mut text =
+        format!("backups from before a restore, which are kept too: {}\n", before.backups);
+    if before.prunable > 0 {
+        let mut prune = Request::new("prune", [&args.out().to_owned()])
+            .with_switch("--across-restores", true)
+            .keeping(&Request::of_process(), &KEEP_FLAGS);
+        prune.flags.retain(|flag| !Connection::has_flag(&flag.name));
+        let is_encrypted = saved.packed.is_some_and(|packed| packed.kind == Kind::Encrypted);
+        if is_encrypted && !prune.has("--identity") && !args.packing.passphrase {
+            prune = prune.with("--identity", "KEY-FILE");
+        }
+        text += "Unless this is a copy of a cluster that still runs, let them age out with:\n";
+        text += &output::command_line("  ", &prune.to_string());
+    }
+    text
 }
 
 /// Runs `convert`, which writes the same snapshot with another compression or encryption.

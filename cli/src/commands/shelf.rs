@@ -52,7 +52,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     let mut options = prune::Options::default();
     (options.reading, options.dry_run) =
         (input::options(context, &Reading::default())?, args.dry_run);
-    options.by_file_time = args.by_file_time;
+    (options.by_file_time, options.across_restores) = (args.by_file_time, args.across_restores);
     options.policy = args.keep.policy();
     let pruned = prune::prune(&args.dir, &options, &context.ui)?;
 

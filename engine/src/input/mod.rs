@@ -11,5 +11,6 @@ pub(crate) mod inventory;
 pub(crate) mod member;
 pub(crate) mod replay;
 pub(crate) mod shelf;
+pub(crate) mod timelines;
 pub(crate) mod v2store;
 pub(crate) mod wal_changes;

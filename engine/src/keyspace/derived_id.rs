@@ -57,6 +57,18 @@ impl RestoredData {
         (bump < SMALL_BUMP_LIMIT || is_round).then_some(bump)
     }
 
+    /// Like [`Self::bump_in`], for a backup that was restored whole, with or without its alarms.
+    pub fn bump_of_whole(
+        status: (u32, u64),
+        revision: i64,
+        id: ClusterId,
+        members: &[MemberId],
+    ) -> Option<u64> {
+        [false, true].into_iter().find_map(|clears_alarms| {
+            Self { status, revision, clears_alarms, changes: None }.bump_in(id, members)
+        })
+    }
+
     /// Returns a hasher that already contains all fields.
     fn hasher(&self) -> StableHasher {
         let (hash, entries) = self.status;

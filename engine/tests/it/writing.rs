@@ -126,7 +126,9 @@ fn incompatible_options_are_refused_with_a_hint() {
         assert_eq!(error.kind(), ErrorKind::Cannot, "{error}");
         error
     };
-    let unmarked = refused(&|options| options.plan.bump_revision = 5);
+    let unmarked = refused(&|options| {
+        (options.plan.mark_compacted, options.plan.contents.keep_revision) = (true, true);
+    });
     assert_eq!(unmarked.next(), Some(Hint::BumpAndMark));
     let undecided = refused(&|options| options.plan.contents.revision = Some(400));
     assert_eq!(undecided.next(), Some(Hint::OrphanLeases));

@@ -60,7 +60,8 @@
       Choose the data to keep, which gives up the writes of the others, and add the variables of this run to its command.
       {% for choice in comparison.choices %}
       {% set holders = nodes | map('extract', hostvars) | selectattr('evidence', 'contains', choice.paths[0]) | map(attribute='inventory_hostname') | list -%}
-      To keep {{ (holders + choice.paths)[0] }} (revision {{ choice.revision }}, {{ choice['keys'] }} key{{ 's' if choice['keys'] != 1 }}):
+      {% set old_dirs = holders | map('extract', hostvars, ['node', 'oldDirs']) | flatten -%}
+      To keep {{ (holders + choice.paths)[0] }} ({{ 'the old dir ' ~ old_dirs[0] ~ ', ' if old_dirs else '' }}revision {{ choice.revision }}, {{ choice['keys'] }} key{{ 's' if choice['keys'] != 1 }}):
       `{{ playbook_command }} -e etcd_keep={{ (holders + choice.paths)[0] | quote }} -e etcd_accept_loss=true`.
       {% endfor %}
   when:

@@ -1,4 +1,15 @@
 # Stops every node and compares their data. Starts the intact members if they have quorum, and otherwise recovers on the first node.
+- name: Leave out an old dir that a restore on another node has replaced
+  when: node.oldDirs and states | map(attribute='restoredAt') | select | select('>=', node.oldDirsWritten) | list | length > 0
+  block:
+    - name: Name that dir
+      ansible.builtin.debug:
+        msg: "{{ node.oldDirs[0] }} is left out, because the cluster was restored after its last write at {{ node.oldDirsWritten }}."
+
+    - name: Treat the node as one without data
+      ansible.builtin.set_fact:
+        node: "{{ node | combine({'oldDirs': []}) }}"
+
 - name: Check that a recovery is possible, while etcd still runs
   when: states | selectattr('etcdRuns') | list | length > 0 and (may_differ or etcdsnap_backups | length > 0)
   vars:
@@ -82,9 +93,15 @@
       ansible.builtin.include_tasks: keep.yaml
       when: is_chosen and inventory_hostname == first
 
+    - name: Choose the bump
+      ansible.builtin.import_tasks: bump.yaml
+      when: not has_majority and not is_chosen and inventory_hostname == first
+      vars:
+        source_revision: "{{ (judged.recovery or {}).revision | default(0) }}"
+
     - name: Recover on the first node (data loss needs etcd_accept_loss=true)
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['recover', '--apply', '--yes', '--others-stopped', '-w', 'json'] + inputs + loss_flags + node_flags }}"
+        argv: "{{ etcdsnap_command + ['recover', '--apply', '--yes', '--others-stopped', '-w', 'json'] + inputs + bump_flags + loss_flags + node_flags }}"
       when: not has_majority and not is_chosen and inventory_hostname == first
       register: recovered
       # With an accepted loss, the exit code is 1. Only a success has an answer.

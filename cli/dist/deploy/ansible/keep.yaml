@@ -24,9 +24,14 @@
   register: written
   failed_when: written.rc > 1 or not written.stdout
 
+- name: Choose the bump
+  ansible.builtin.import_tasks: bump.yaml
+  vars:
+    source_revision: "{{ (written.stdout | from_json).revision }}"
+
 - name: Restore that snapshot
   ansible.builtin.command:
-    argv: "{{ etcdsnap_command + ['restore', work + '/chosen.db', '--apply', '--yes', '--others-stopped', '-w', 'json'] + loss_flags + node_flags }}"
+    argv: "{{ etcdsnap_command + ['restore', work + '/chosen.db', '--apply', '--yes', '--others-stopped', '-w', 'json'] + bump_flags + loss_flags + node_flags }}"
   register: kept
   failed_when: kept.rc > 1 or not kept.stdout
 

@@ -23,7 +23,7 @@
   block:
     - name: Verify the backup while everything still runs
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['restore', etcd_restore, '--dry-run', '--data-dir', node.dataDir + '/etcdsnap-check'] + input_flags }}"
+        argv: "{{ etcdsnap_command + ['restore', etcd_restore, '--dry-run', '--data-dir', node.dataDir + '/etcdsnap-check', '-w', 'json'] + input_flags }}"
       when: inventory_hostname == first
       register: verified
       failed_when: verified.rc != 0 and not (loss_flags and verified.stdout)
@@ -36,9 +36,17 @@
 
     - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ stopped }}"}}
 
+    - name: Choose the bump
+      ansible.builtin.import_tasks: bump.yaml
+      when: inventory_hostname == first
+      vars:
+        source_revision: "{{ (verified.stdout | from_json).revision - (verified.stdout | from_json).bumpRevision }}"
+
     - name: Restore on the first node
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['restore', etcd_restore, '--apply', '--yes', '--others-stopped', '-w', 'json'] + input_flags + loss_flags + node_flags }}"
+        argv: >-
+          {{ etcdsnap_command + ['restore', etcd_restore, '--apply', '--yes', '--others-stopped', '-w', 'json']
+          + bump_flags + input_flags + loss_flags + node_flags }}
       when: inventory_hostname == first
       register: restored
       # With an accepted loss, the exit code is 1. Only a success has an answer.

@@ -93,6 +93,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
             (plan::actions_to_undo_stop(&observation, journal), journal.highest_old_revision);
     }
     order.revision = observation.revision().filter(|_| !observation.was_bootstrapped_by_accident());
+    order.is_only_voter = observation.is_only_voter();
     order.goes_back = staged::is_deliberate_rollback(&observation, &host.request);
     ApplyCommand { host, console, source, executor, order, previewed: None }.execute(&observation)
 }

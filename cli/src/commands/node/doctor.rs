@@ -8,6 +8,7 @@ use etcdsnap_engine::{
     finding::{Code, Severity, counted},
     jobs::doctor::{Options, Verdict},
     progress::Progress as _,
+    time::Time,
 };
 use serde_json::{Value, json};
 
@@ -329,6 +330,8 @@ impl Report<'_> {
             "unidentifiedCallers": observation.unidentified_peer_urls,
             "oldDirs": Vec::from_iter(observation.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
             "dbCopies": Vec::from_iter(observation.old_dirs_to_recover_from().iter().filter(|it| it.is_file).map(|it| it.path.to_string_lossy())),
+            "oldDirsWritten": observation.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| Time::from_seconds(it.modified)).max(),
+            "restoredAt": self.host.node.restore_after(Time::from_seconds(0), &self.host.reading).ok().flatten().map(|it| it.time.whole()),
             "listedAddress": observation.listed_address(),
             "otherDirs": Vec::from_iter(observation.old_dirs.iter().map(|dir| json!({
                 "path": dir.path.to_string_lossy(),

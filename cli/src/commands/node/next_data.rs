@@ -166,7 +166,8 @@ pub(super) fn file_mismatches(
     Ok(mismatches)
 }
 
-/// Restores the input into the staging dir. Damage and missing writes in it count as losses.
+/// Restores the input into the staging dir. Damage, missing writes and a CORRUPT alarm count as
+/// losses.
 fn stage_restore(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextData> {
     let (context, is_dry_run) = (host.context, order.restore.dry_run);
     let (path, mut reading) = (args.path.clone(), args.reading());
@@ -186,7 +187,7 @@ fn stage_restore(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<Ne
         .findings
         .iter()
         .chain(state.findings_about(Topic::Archive))
-        .filter(|it| it.severity == Severity::Damage);
+        .filter(|it| it.severity == Severity::Damage || it.code == Code::Corrupt);
     let loss_messages = BTreeSet::from_iter(
         damage.map(|it| it.message.clone()).chain(state.lacking.iter().map(ToString::to_string)),
     );

@@ -14,7 +14,11 @@ pub(super) use self::{
     report::{print_orphaned_keys, render_answer, render_start_commands, should_show_finding},
 };
 use super::Context;
-use crate::{args, exit::Answer, output::finding_line};
+use crate::{
+    args,
+    exit::Answer,
+    output::{self, finding_line},
+};
 
 const RUNNING_ETCD_NOTE: &str = "note: this restore does not affect a running etcd. To replace a running member's data, run restore with --apply on that member's node";
 
@@ -29,7 +33,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     let restored = restore(&args.path, &options, &context.ui).inspect_err(print_orphaned_keys)?;
 
     let mut next_steps = String::new();
-    if !restored.dry_run {
+    if !restored.dry_run && (restored.is_beside_running_member || output::is_verbose()) {
         next_steps += &finding_line(RUNNING_ETCD_NOTE);
     }
     next_steps += &render_start_commands(&restored.restored, restored.dry_run);

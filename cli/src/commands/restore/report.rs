@@ -74,9 +74,13 @@ pub fn summarize_restore(
         Verdict::new(title, Tone::Good, &format!("{keys} into {destination}"))
     };
 
-    let revision = match restored.bump_revision {
-        0 => restored.revision.to_string(),
-        bump => format!("{} (bumped by {bump})", restored.revision),
+    let revision = match (restored.bump_revision, &restored.bump_raised_by) {
+        (0, _) => restored.revision.to_string(),
+        (bump, None) => format!("{} (bumped by {bump})", restored.revision),
+        (bump, Some(path)) => {
+            let path = escape(&path.display().to_string());
+            format!("{} (bumped by {bump}, above the revision in {path})", restored.revision)
+        }
     };
     let mut facts = vec![("revision", revision)];
     facts
@@ -165,7 +169,7 @@ fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec
     let was_only_history_removed = !is_partial_restore && removed.records > 0;
     if was_only_history_removed {
         let records = counted(removed.records, "record", "records");
-        facts.push(("history", format!("removed {records} containing other key versions")));
+        facts.push(("history", format!("stays in the input ({records} with other key versions)")));
     }
 
     for DataDir { name, member_id, data_dir, .. } in &restored.restored {
@@ -177,18 +181,18 @@ fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec
         let speed = describe_speed(restored.db_bytes, elapsed);
         facts.push(("db size", output::size(restored.db_bytes) + &speed));
     }
+    facts.push(("cluster", restored.cluster_id.to_string()));
     if output::is_verbose() {
-        facts.push(("cluster", restored.cluster_id.to_string()));
         facts.push(("owner", format_owner(restored.owner)));
     }
     facts
 }
 
-/// Returns whether the answer shows `finding`. The note that leases are renewed needs `--verbose`,
-/// because every restore renews them and the user cannot change that.
+/// Returns whether the answer shows `finding`. The notes about leases and logins need `--verbose`,
+/// because they hold for every restore of a cluster.
 pub fn should_show_finding(finding: &Finding) -> bool {
-    let is_lease_renewal_note = finding.code == Code::Leases && finding.severity == Severity::Note;
-    output::is_verbose() || !is_lease_renewal_note
+    let is_routine = matches!(finding.code, Code::Leases | Code::AuthEnabled);
+    output::is_verbose() || !(is_routine && finding.severity == Severity::Note)
 }
 
 /// Formats an owner as numeric IDs, because a lookup of the names may query a directory server.

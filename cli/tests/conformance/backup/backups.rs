@@ -211,7 +211,7 @@ fn told_apart(dir: &Path) -> Result<()> {
     }
     desk.expect("etcdsnap convert good.age key --identity key", 2, &["never modifies"])?;
     desk.expect("etcdsnap save s.db new.db --metrics good.age", 2, &["unrelated data"])?;
-    desk.expect("etcdsnap save s.db $(find . -path '*/snap/db')", 2, &["belongs to a member"])?;
+    desk.expect("etcdsnap save s.db whole/member/snap/db", 2, &["belongs to a member"])?;
     desk.expect("rm word.age; etcdsnap prune . --keep-last 9", 2, &["no identity"])?;
     desk.expect(
         "mkfifo silent; timeout --foreground --preserve-status -k 30 3 $PROGRAM verify - <> silent",

@@ -107,7 +107,7 @@ fn chain(line: Line, dir: &Path) -> Result<()> {
         "--name default --initial-cluster default={url} --initial-advertise-peer-urls {url}"
     );
     desk.expect(
-        &format!("etcdsnap restore main --data-dir new {flags}"),
+        &format!("etcdsnap restore main --data-dir new --bump-revision 0 {flags}"),
         0,
         &["applied 4 deltas", "1 lease was granted"],
     )?;

@@ -82,7 +82,7 @@ fn all(dir: &Path) -> Result<()> {
         if name != "gardener" {
             desk.expect("etcdsnap doctor DIR --identity key", 0, &[&format!("recover {newest}")])?;
             desk.expect(
-                "etcdsnap restore DIR --identity key --data-dir other",
+                "etcdsnap restore DIR --identity key --data-dir other --bump-revision 0",
                 2,
                 &[&format!("the newest intact one is {newest}")],
             )?;

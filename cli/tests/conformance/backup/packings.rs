@@ -97,7 +97,7 @@ fn data_dirs(dir: &Path) -> Result<()> {
         0,
         &["read the data dir data in the tar or zip file", "against-wal"],
     )?;
-    desk.ok("etcdsnap restore - --data-dir restored < in/pax; etcdsnap recover in/pax --data-dir recovered --bump-revision 0
+    desk.ok("etcdsnap restore - --data-dir restored --bump-revision 0 < in/pax; etcdsnap recover in/pax --data-dir recovered --bump-revision 0
         etcdsnap save in/pax saved.db; etcdsnap salvage in/pax --output salvaged.db; etcdsnap report in/pax -o report.html
         cmp <(etcdsnap wal in/pax) <(etcdsnap wal data)
         etcdsnap save data old.db --no-wal; tar cS --exclude db data > no-db; etcdsnap recover old.db no-db --output lent.db --bump-revision 0")?;

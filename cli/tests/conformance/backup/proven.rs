@@ -111,10 +111,11 @@ fn failures(dir: &Path) -> Result<()> {
         "maintenance/alarm",
         &serde_json::json!({"action": "ACTIVATE", "memberID": "1", "alarm": "NOSPACE"}),
     )?;
+    // A restore clears this alarm, so the test restore can write.
     desk.expect(
         "etcdsnap save s.db; etcdsnap verify s.db --rehearse $SERVER",
-        1,
-        &["--clear-alarms"],
+        0,
+        &["test restore passed"],
     )?;
     desk.ok("rmdir $TMPDIR").map(drop)
 }

@@ -93,7 +93,9 @@ fn saved_and_restored(dir: &Path, history: History, count: usize) -> Result<()> 
             "etcdsnap verify {input}; etcdsnap check {input}; etcdsnap hashkv {input}"
         ))?;
         for flags in ["", "--skip-hash-check", "--compact"] {
-            let restore = format!("rm -rf new; etcdsnap restore {input} --data-dir new {flags}");
+            let restore = format!(
+                "rm -rf new; etcdsnap restore {input} --data-dir new --bump-revision 0 {flags}"
+            );
             desk.expect(&restore, 0, &[REMOVED])?;
             peers::bbolt_check(&dir.join("new/member/snap/db"))?;
             let restored = peers::status(LINE, &dir.join("new/member/snap/db"))?;

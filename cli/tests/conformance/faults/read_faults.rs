@@ -54,7 +54,7 @@ const ONCE_WRONG: [(&str, &str); 14] = [
     ("save in/s.db out/s.db", "shrink"),
     ("compact in/s.db out/s.db", "shrink"),
     ("salvage in/data --output out/s.db", "shrink"),
-    ("restore in/s.db --data-dir out/data", "shrink"),
+    ("restore in/s.db --data-dir out/data --bump-revision 0", "shrink"),
     ("repair-membership in/learners out/data", "replace"),
 ];
 

@@ -78,7 +78,7 @@ pub const GROUPS: &[Group] = &[
         row("save", "save PATH out/s.db", EACH),
         row("convert", "convert PATH out/s.zst", "s.db s.zst"),
         row("compact", "compact PATH out/s.db", EACH),
-        row("restore", "restore PATH --data-dir out/data", EACH),
+        row("restore", "restore PATH --data-dir out/data --bump-revision 0", EACH),
         row("restore --mark-compacted", "restore PATH --data-dir out/data --bump-revision 9 --mark-compacted", EACH),
         row("recover", "recover PATH --all-members out/all", EACH),
         row("salvage", "salvage PATH --output out/s.db", EACH),

@@ -53,7 +53,7 @@ pub const ALL: &[Writing] = &[
     row("convert, to pack", "convert in/s.db out/s.zst", ""),
     row("convert, to unpack", "convert in/s.age out/s.db --identity in/key", "etcdsnap save in/s.db in/s.age --encrypt in/public"),
     row("compact", "compact in/s.db out/s.db --compaction 100", OLDER),
-    row("restore", "restore in/data --data-dir out/data", ""),
+    row("restore", "restore in/data --data-dir out/data --bump-revision 0", ""),
     row("recover", "recover in/data in/n3 in/s.db --all-members out/all", "mv ../n3 in"),
     row("restore, into an empty dir", "restore in/s.db --data-dir out/data --compact", "mkdir -m 700 out/data"),
     row("restore, compressed", "restore in/s.zst --data-dir out/data", "etcdsnap save in/s.db in/s.zst"),

@@ -129,6 +129,7 @@ fn salvage(path: &Path, flags: &RestoreFlags, more: &[&str]) -> Result<(Ran, Val
         "json".into(),
         "--output".into(),
         flags.data_dir.clone().into(),
+        "--bump-revision=0".into(),
     ];
     // The flags are those of `restore`, except for the target.
     let mut restore = flags.args().into_iter();

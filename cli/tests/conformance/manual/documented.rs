@@ -105,10 +105,13 @@ fn compare(dir: &Path) -> Result<()> {
             let with =
                 |etcdctl, etcdutl| line.replace("etcdctl", etcdctl).replace("etcdutl", etcdutl);
             let theirs = outcome(format!("theirs-{number}"), &with(&etcdctl, &etcdutl))?;
-            // Without a token, the member IDs differ on purpose.
+            // Without a token and a bump, the IDs and the revision differ on purpose.
             let lacks_token = line.contains(" restore ") && !line.contains("$CLUSTER");
             let token = if lacks_token { " --initial-cluster-token etcd-cluster" } else { "" };
-            let ours = outcome(format!("ours-{number}"), &(with("etcdsnap", "etcdsnap") + token))?;
+            let lacks_bump = line.contains(" restore ") && !line.contains("--bump-revision");
+            let bump = if lacks_bump { " --bump-revision 0" } else { "" };
+            let ours =
+                outcome(format!("ours-{number}"), &(with("etcdsnap", "etcdsnap") + token + bump))?;
             ensure!(
                 ours == theirs && ours.len() > ".\n".len(),
                 "{line}\nours: {ours}\ntheirs: {theirs}"

@@ -253,7 +253,7 @@ fn lost_index(dir: &Path) -> Result<()> {
 
     edit(&desk, DB, DB, |file| {
         while let Ok(offset) = offset_of(file, "consistent_index") {
-            file[offset] ^= 1;
+            file[offset + "consistent_".len()] ^= 1;
         }
         Ok(())
     })?;

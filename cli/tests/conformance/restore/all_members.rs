@@ -57,7 +57,7 @@ pub fn trials(suite: &mut Suite) {
 fn restore_all(set: &Dataset, root: &Path, flags: &[RestoreFlags], more: &[&str]) -> Result<Value> {
     let first = flags.first().context("no members")?;
     let mut args: Vec<OsString> = vec!["restore".into(), set.snapshot.clone().into()];
-    args.extend(["-w", "json", "--all-members"].map(OsString::from));
+    args.extend(["-w", "json", "--bump-revision=0", "--all-members"].map(OsString::from));
     args.push(root.into());
     args.extend(["--initial-cluster".into(), first.initial_cluster.clone().into()]);
     args.extend(["--initial-cluster-token".into(), first.token.clone().into()]);

@@ -38,14 +38,14 @@ pub fn trials(suite: &mut Suite) {
             move |dir| behaves_as_peer(&*loaded(data)?, tool, dir),
         );
     }
-    suite.add("bumped::either_flag_alone_is_refused", Needs::lines(&[Line::V36]), |dir| {
+    suite.add("bumped::a_bump_alone_is_marked_as_compacted", Needs::lines(&[Line::V36]), |dir| {
         let set = loaded(Line::V36)?;
-        for more in [&["--bump-revision", "5"][..], &["--mark-compacted"]] {
-            let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
-            let ran = ours::restore(&set.snapshot, &flags, more)?;
-            ensure!(ran.code == Some(2), "{ran}");
-            ensure!(!flags.data_dir.exists(), "{} exists", flags.data_dir.display());
-        }
+        let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
+        let ran = ours::restore(&set.snapshot, &flags, &["--bump-revision=0", "--mark-compacted"])?;
+        ensure!(ran.code == Some(2) && !flags.data_dir.exists(), "{ran}");
+
+        let said = ours::restored(&set.snapshot, &flags, &["--bump-revision", "5"])?;
+        ensure!(said["bumpRevision"] == 5 && said["compactRevision"] == said["revision"], "{said}");
         Ok(())
     });
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::restoring::{done, three};
 use crate::support::{
@@ -89,10 +89,10 @@ fn copies_form_one_cluster(line: Line, dir: &Path) -> Result<()> {
     let set = loaded(line)?;
     let mut all = three(dir)?;
     all.iter_mut().for_each(|flags| flags.token.clear());
-    restore_three_copies(&set.snapshot, &all, dir)?;
+    restore_three_copies(&set.snapshot, &all, &["--bump-revision=0"], dir)?;
     boot::members_serve(line, &all, &Expected::from(&*set))?;
 
-    // Kubernetes data takes other paths, because its history is dropped.
+    // A bump takes other paths, because it drops the history.
     let source =
         Member::start(boot::spec(line, &RestoreFlags::single(dir.join("k"), &free_url()?)))?;
     put(&source.gateway(), KUBERNETES_KEY, "first")?;
@@ -102,7 +102,7 @@ fn copies_form_one_cluster(line: Line, dir: &Path) -> Result<()> {
     save(&source, &dir.join("saved.db"))?;
     let mut all = three(dir)?;
     all.iter_mut().for_each(|flags| flags.token.clear());
-    restore_three_copies(&dir.join("saved.db"), &all, dir)?;
+    restore_three_copies(&dir.join("saved.db"), &all, &[], dir)?;
 
     let members = start_cluster(all.iter().map(|flags| boot::spec(line, flags)).collect())?;
     ensure!(put(&members[0].gateway(), "new", "value")? == revision + 1_000_000_001);
@@ -116,14 +116,19 @@ fn copies_form_one_cluster(line: Line, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn restore_three_copies(snapshot: &Path, all: &[RestoreFlags], dir: &Path) -> Result<()> {
+fn restore_three_copies(
+    snapshot: &Path,
+    all: &[RestoreFlags],
+    more: &[&str],
+    dir: &Path,
+) -> Result<()> {
     Desk::new(dir).ok(&format!(
         "age-keygen -o key; cp {snapshot:?} copy.db; etcdsnap convert copy.db copy.zst
         etcdsnap convert copy.db copy.age --encrypt $(age-keygen -y key)"
     ))?;
     let key = dir.join("key").display().to_string();
     for (flags, copy) in all.iter().zip(["copy.db", "copy.zst", "copy.age"]) {
-        done(ours::restore(&dir.join(copy), flags, &["--identity", &key])?)?;
+        done(ours::restore(&dir.join(copy), flags, &[&["--identity", &key], more].concat())?)?;
     }
     Ok(())
 }
@@ -153,7 +158,7 @@ fn others_are_rejected(dir: &Path) -> Result<()> {
 
     let third = &specs[2];
     let (of_later, of_etcdutl) = (dir.join("of-later"), dir.join("of-etcdutl"));
-    done(ours::restore(&later, &flags_of(third, &of_later), &[])?)?;
+    done(ours::restore(&later, &flags_of(third, &of_later), &["--bump-revision=1000000000"])?)?;
     done(peers::restore(line, &backup, &flags_of(third, &of_etcdutl))?)?;
     for data_dir in [&third.data_dir, &of_later, &of_etcdutl] {
         let other = Member::spawn(Spec { data_dir: data_dir.clone(), ..third.clone() })?;
@@ -211,11 +216,11 @@ fn recover_continues(line: Line, dir: &Path) -> Result<()> {
     save(&old, &dir.join("backups/2.db"))?;
     old.sigkill()?;
     let desk = Desk::new(dir);
-    desk.ok("etcdsnap convert backups/1.db copy.zst")?;
+    desk.ok("mkdir out; etcdsnap convert backups/1.db copy.zst")?;
 
     // The restored backup, further flags, its bump, and what `recover` gets.
     let cases: [(&str, &[&str], u64, &str); 5] = [
-        ("plain.db", &[], 0, "plain.db"),
+        ("plain.db", &["--bump-revision=0"], 0, "plain.db"),
         ("backups/1.db", &[], 1_000_000_000, "copy.zst"),
         ("copy.zst", &["--initial-cluster-token=own"], 1_000_000_000, "backups/1.db plain.db"),
         ("plain.db", &["--bump-revision=4321", "--mark-compacted"], 4321, "plain.db"),
@@ -237,14 +242,17 @@ fn recover_continues(line: Line, dir: &Path) -> Result<()> {
         member.sigkill()?;
         fs::remove_file(flags.data_dir.join("member/snap/db"))?;
 
-        // The write that the restore has undone is in the directory, and is reported as left out.
-        let code = i32::from(inputs == "backups");
-        let recover =
-            format!("etcdsnap recover data-{n} {inputs} --output recovered-{n}.db -w json");
-        let answer: Value = serde_json::from_str(&desk.expect(&recover, code, &[])?)?;
+        let answer =
+            desk.json(&format!("recover data-{n} {inputs} --output out/recovered-{n}.db"))?;
+        fs::remove_dir_all(&flags.data_dir)?;
+        // The write that the restore has undone is in the directory, and is named.
+        ensure!(
+            answer.to_string().contains("predates a restore") == (inputs == "backups"),
+            "{answer}"
+        );
         ensure!(answer["recovery"]["restoredWithBump"] == bump, "{answer}");
         ensure!(!answer.to_string().contains("restore-unknown"), "{answer}");
-        let recovered = ours::content(&dir.join(format!("recovered-{n}.db")), &[])?;
+        let recovered = ours::content(&dir.join(format!("out/recovered-{n}.db")), &[])?;
         boot::compare_content(&recovered, &served)?;
     }
     Ok(())

@@ -230,6 +230,9 @@ fn plan(nodes: &[Node], more: &[&str]) -> Vec<String> {
 fn restore(set: &Dataset, flags: &[String]) -> Vec<String> {
     let mut words = vec!["restore".to_owned(), set.snapshot.display().to_string()];
     words.extend_from_slice(flags);
+    if !flags.iter().any(|flag| flag.starts_with("--bump-revision")) {
+        words.push("--bump-revision=0".to_owned());
+    }
     words
 }
 

@@ -13,6 +13,7 @@ pub mod ready;
 pub mod rescues;
 pub mod restore_messages;
 pub mod restoring;
+pub mod rollbacks;
 pub mod services;
 pub mod sparse;
 pub mod starts;
@@ -23,6 +24,7 @@ pub fn trials(suite: &mut Suite) {
     restoring::trials(suite);
     bumped::trials(suite);
     defaults::trials(suite);
+    rollbacks::trials(suite);
     ready::trials(suite);
     point_in_time::trials(suite);
     filtered::trials(suite);

@@ -41,7 +41,7 @@ pub fn trials(suite: &mut Suite) {
             let token = "another".to_owned();
             let flags = RestoreFlags { data_dir: dir.join("new"), token, ..flags };
             let said = words(&done(ours::restore(&set.snapshot, &flags, &[])?)?);
-            ensure!(!said.contains("warning"), "warned without need: {said}");
+            ensure!(!said.contains("same-cluster-id"), "warned without need: {said}");
             Ok(())
         },
     );

@@ -65,7 +65,7 @@ pub fn trials(suite: &mut Suite) {
         |dir| {
             let set = with_auth()?;
             let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
-            let ran = done(ours::restore(&set.snapshot, &flags, &[])?)?;
+            let ran = done(ours::restore(&set.snapshot, &flags, &["--verbose"])?)?;
             let said = ran.stdout_text() + &ran.stderr_text();
             ensure!(said.contains("auth"), "authentication is not reported: {ran}");
             boot::single_member_serves(Line::V36, &flags, &Expected::from(&*set))

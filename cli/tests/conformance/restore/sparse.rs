@@ -49,11 +49,11 @@ fn holes(dir: &Path) -> Result<()> {
     // A compressed snapshot is verified before the copy begins, and its first db is not a copy.
     desk.ok(&format!(
         "etcdsnap convert s.db s.zst
-        for s in s.db s.zst; do etcdsnap restore $s --all-members of-$s --initial-cluster a=http://a:1,b=http://b:1; done
+        for s in s.db s.zst; do etcdsnap restore $s --bump-revision 0 --all-members of-$s --initial-cluster a=http://a:1,b=http://b:1; done
         for db in of-s.{{db,zst}}/{{a,b}}/member/snap/db; do cmp $db of-s.db/a/member/snap/db; done
-        etcdsnap restore - --data-dir piped < <(cat s.db)
-        for s in s.db s.zst; do etcdsnap restore $s --compact --all-members compact-$s --initial-cluster a=http://a:1,b=http://b:1; done
-        etcdsnap restore s.db --data-dir new --name m1 --initial-cluster m1={peer} --initial-advertise-peer-urls {peer}"
+        etcdsnap restore - --bump-revision 0 --data-dir piped < <(cat s.db)
+        for s in s.db s.zst; do etcdsnap restore $s --bump-revision 0 --compact --all-members compact-$s --initial-cluster a=http://a:1,b=http://b:1; done
+        etcdsnap restore s.db --bump-revision 0 --data-dir new --name m1 --initial-cluster m1={peer} --initial-advertise-peer-urls {peer}"
     ))?;
     for data_dir in ["new", "piped", "of-s.db/b", "of-s.zst/a", "of-s.zst/b"] {
         let db = dir.join(data_dir).join("member/snap/db");

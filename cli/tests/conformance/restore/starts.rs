@@ -192,7 +192,8 @@ fn one_host(set: &Dataset, root: &Path) -> Result<()> {
     let cluster: Vec<String> =
         flags.iter().map(|one| format!("{}={}", one.name, one.advertise)).collect();
     let cluster = cluster.join(",");
-    let mut args: Vec<OsString> = vec!["restore".into(), set.snapshot.clone().into()];
+    let mut args: Vec<OsString> =
+        vec!["restore".into(), set.snapshot.clone().into(), "--bump-revision=0".into()];
     args.extend(["-w", "json", "--initial-cluster", &cluster, "--all-members"].map(OsString::from));
     args.push(root.into());
     let ran = ours::succeed(&args)?;

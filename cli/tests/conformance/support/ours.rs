@@ -218,6 +218,13 @@ pub fn restore(path: &Path, flags: &RestoreFlags, more: &[&str]) -> Result<Ran> 
 pub fn restore_command(path: &Path, flags: &RestoreFlags, more: &[&str]) -> Command {
     let mut command = command();
     command.arg("restore").arg(path).args(flags.args()).args(more);
+    // With a token, the tests expect etcdutl's result, which has no bump.
+    let chooses_bump = |word: &&str| {
+        ["--bump-revision", "--rev", "--at", "--before"].iter().any(|it| word.starts_with(it))
+    };
+    if !flags.token.is_empty() && flags.bump.is_none() && !more.iter().any(chooses_bump) {
+        command.arg("--bump-revision=0");
+    }
     command
 }
 

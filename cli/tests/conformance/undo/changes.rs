@@ -32,7 +32,7 @@ pub fn trials(suite: &mut Suite) {
 
 /// Starts a member on the newest state of `input`.
 fn restored(desk: &mut Desk, input: &str) -> Result<Member> {
-    desk.ok(&format!("etcdsnap restore {input} --data-dir data"))?;
+    desk.ok(&format!("etcdsnap restore {input} --data-dir data --bump-revision 0"))?;
     serve(Line::V36, desk, &[])
 }
 

@@ -21,6 +21,7 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]).and_tools(&["age-keygen"]);
     suite.add("undo::a_pause_a_purge_and_a_restore_are_told_apart", needs(), breaks);
+    suite.add("undo::a_period_includes_the_changes_that_a_restore_undid", needs(), rolled_back);
     suite.add("undo::a_public_key_is_enough_to_merge_resume_and_expire", needs(), encrypted);
     suite.add("undo::a_corrupt_member_raises_an_alert", needs(), mismatch);
     suite.add("undo::the_lag_of_a_member_without_quorum_rises", needs(), cut_off);
@@ -135,6 +136,44 @@ fn breaks(dir: &Path) -> Result<()> {
             && desk.ok(&format!("etcdsnap keys a --before {old}"))? == "large\n"
     );
     Ok(())
+}
+
+fn rolled_back(dir: &Path) -> Result<()> {
+    let mut desk = Desk::new(dir);
+    let mut member = serve(Line::V36, &mut desk, &[])?;
+    put(&member.gateway(), "mode", "good")?;
+    desk.ok("mkdir b; etcdsnap save $E b/good.db")?;
+    let (name, url) = (&member.spec.initial_cluster, &member.spec.peer_url);
+    let restore = format!(
+        "rm -r data; etcdsnap restore b/good.db --data-dir data --name m1 --initial-cluster {name} --initial-advertise-peer-urls {url}"
+    );
+    let archive = |member: &Member, value: &str| {
+        let archiver = Archiver::start(&desk, "data a $E")?;
+        caught_up(&desk, "a")?;
+        put(&member.gateway(), "mode", value)?;
+        put(&member.gateway(), value, "added")?;
+        caught_up(&desk, "a")?;
+        archiver.stop()
+    };
+
+    let since = now();
+    archive(&member, "bad")?;
+    member = meanwhile(member, &desk, &restore)?;
+    archive(&member, "later")?;
+    let history = desk.ok(&format!("etcdsnap history a mode --since {since} --values 2>&1"))?;
+    let values = history.split_whitespace().filter(|it| ["good", "bad", "later"].contains(it));
+    ensure!(Vec::from_iter(values).ends_with(&["bad", "good", "later"]), "{history}");
+    ensure!(history.contains("the cluster was restored after revision 4"), "{history}");
+    let removed = desk.expect("etcdsnap history a bad 2>&1", 0, &["1000000002/", "delete"])?;
+    ensure!(!removed.contains("undo:"), "{removed}");
+
+    // Nothing shows the first restore to the second one, which therefore repeats its revisions.
+    member = meanwhile(member, &desk, &restore)?;
+    archive(&member, "last")?;
+    desk.expect("etcdsnap history a mode", 0, &["timeline 2 are omitted", "pass a/etcdsnap1-run"])?;
+    ensure!(desk.ok("etcdsnap get a mode --quiet 2>&1")? == "mode\nlast\n");
+    desk.ok("etcdsnap recover a --output recovered.db; etcdsnap restore a --data-dir restored")
+        .map(drop)
 }
 
 fn encrypted(dir: &Path) -> Result<()> {

@@ -91,7 +91,9 @@ fn abandoned(dir: &Path, wal_dir: bool, token: &str, script: &str, why: &str) ->
     caught_up(&desk, "a")?;
     let standby = pod(&desk, "--standby")?;
     standby.says("standing by")?;
-    desk.ok(&format!("etcdsnap restore b.db $RESTORE --initial-cluster-token {token}"))?;
+    desk.ok(&format!(
+        "etcdsnap restore b.db $RESTORE --initial-cluster-token {token} --bump-revision 0"
+    ))?;
     let (stopped, member) = (Instant::now(), meanwhile(member, &desk, script)?);
     put(&member.gateway(), "/after", "")?;
     for mut archiver in [writer, standby] {

@@ -422,7 +422,15 @@ fn a_digest_before_padding_is_found_by_all_commands() {
             "what is saved is the snapshot without the padding"
         );
         let restored = dir.path().join(format!("restored-{number}"));
-        json(&["restore", text(&padded), "--data-dir", text(&restored), "-w", "json"]);
+        json(&[
+            "restore",
+            text(&padded),
+            "--data-dir",
+            text(&restored),
+            "--bump-revision=0",
+            "-w",
+            "json",
+        ]);
         assert_eq!(hash(&restored), hash(&snapshot));
     }
     let cut = dir.path().join("cut.db");

@@ -173,7 +173,16 @@ fn a_file_without_valid_metas_has_a_report() {
     );
     // What can be salvaged, and how.
     let rescued = dir.path().join("rescued");
-    let dry = ["salvage", text(&damaged), "--output", text(&rescued), "--dry-run", "-w", "json"];
+    let dry = [
+        "salvage",
+        text(&damaged),
+        "--output",
+        text(&rescued),
+        "--bump-revision=0",
+        "--dry-run",
+        "-w",
+        "json",
+    ];
     let dry: Value = serde_json::from_slice(&etcdsnap(&dry).stdout).unwrap();
     let revision = dry["revision"].as_u64().unwrap();
     let plain = shown.replace(',', "");

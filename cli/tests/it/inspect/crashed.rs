@@ -451,14 +451,15 @@ fn doctor_reports_a_purged_log_and_a_db_that_is_too_old_for_it() {
 fn a_data_dir_is_restored_with_its_wal_applied() {
     let dir = unpack("crashed-35");
     let (data, restored) = (dir.path().join("data"), dir.path().join("restored"));
-    let flags = ["--initial-cluster-token", "new", "-q"];
+    let flags = ["--initial-cluster-token", "new", "--bump-revision=0", "-q"];
     let args =
         [["restore", text(&data), "--data-dir", text(&restored)].as_slice(), &flags].concat();
     assert_eq!(etcdsnap(&args).status.code(), Some(0));
     let hash = json(&["hashkv", text(&restored), "-w", "json"]);
     assert_eq!(hash["hash"], facts("crashed-35")["after_restart"]["hashkv"]["hash"]);
     let alone = dir.path().join("alone");
-    let args = ["restore", text(&data), "--data-dir", text(&alone), "--no-wal", "-q"];
+    let args =
+        ["restore", text(&data), "--data-dir", text(&alone), "--no-wal", "--bump-revision=0", "-q"];
     assert_eq!(etcdsnap(&args).status.code(), Some(0));
     assert_ne!(json(&["hashkv", text(&alone), "-w", "json"])["hash"], hash["hash"]);
 }

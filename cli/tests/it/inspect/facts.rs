@@ -239,7 +239,9 @@ fn a_restore_creates_a_valid_data_dir_and_refuses_an_existing_one() {
     let dir = unpack("clean-35");
     let (snapshot, out) = (dir.path().join("snapshot.db"), dir.path().join("new"));
     let args = ["restore", text(&snapshot), "--data-dir", text(&out), "-w", "json"];
-    let report = json(&[&args[..], &["--initial-cluster-token", "etcd-cluster"]].concat());
+    let report = json(
+        &[&args[..], &["--initial-cluster-token", "etcd-cluster", "--bump-revision=0"]].concat(),
+    );
     assert_eq!(report["memberId"], "8e9e05c52164694d");
     assert_eq!(report["clusterId"], "cdf818194e3a8c32");
     let db = out.join("member/snap/db");

@@ -123,11 +123,14 @@ fn a_real_save_or_restore_states_its_duration_and_rate() {
 }
 
 #[test]
-fn a_plain_restore_says_that_a_running_etcd_is_unchanged() {
+fn a_plain_restore_mentions_apply_only_on_request_or_beside_a_running_etcd() {
     let dir = unpack("clean-36");
-    for (flags, is_said) in
-        [("--data-dir new", true), ("--dry-run", false), ("--data-dir other -w json", false)]
-    {
+    for (flags, is_said) in [
+        ("--data-dir new", false),
+        ("--data-dir more -v", true),
+        ("--dry-run -v", false),
+        ("--data-dir other -v -w json", false),
+    ] {
         let told = shown(dir.path(), &format!("restore snapshot.db {flags}"), 0);
         assert_eq!(told.contains("does not affect a running etcd"), is_said, "{told}");
         assert_eq!(told.contains("--apply"), is_said, "{told}");

@@ -67,7 +67,6 @@ fn the_short_help_shows_the_main_commands_in_30_lines() {
 fn the_short_help_of_restore_shows_how_to_bump_the_revision() {
     let help = run("restore -h", "80").1;
     assert!(help.contains("\n  --bump-revision <N> "), "{help}");
-    assert!(help.contains("--mark-compacted"), "{help}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn flags_may_stand_before_the_command() {
         ("--data-dir status --skip-hash-check restore backup.db", "status"),
         ("--data-dir first --hex snapshot restore backup.db --data-dir last --wal-dir=", "last"),
     ] {
-        let (code, said) = run(dir.path(), line);
+        let (code, said) = run(dir.path(), &format!("{line} --bump-revision=0"));
         assert_eq!(code, Some(0), "{line}: {said}");
         assert_is_the_backup(&dir.path().join(made));
     }

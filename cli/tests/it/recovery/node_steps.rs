@@ -42,9 +42,12 @@ fn the_new_data_goes_to_the_old_path() {
 fn the_steps_restart_the_kubelets_whenever_the_revision_goes_back() {
     let dir = case("kubeadm-old-data-dir");
     replace(dir.path(), "etcd.yaml", "ROOT", dir.path().to_str().unwrap());
-    for (command, falls) in
-        [("restore", true), ("recover", false), ("recover --bump-revision 0", true)]
-    {
+    for (command, falls) in [
+        ("restore", false),
+        ("restore --bump-revision 0", true),
+        ("recover", false),
+        ("recover --bump-revision 0", true),
+    ] {
         let answer =
             said(dir.path(), &format!("{command} backup.db --manifest etcd.yaml --dry-run"), 0);
         let [next, back] = ["next", "back"].map(|way| answer[way].to_string());
@@ -57,7 +60,7 @@ fn the_steps_restart_the_kubelets_whenever_the_revision_goes_back() {
 }
 
 #[test]
-fn only_kubernetes_data_whose_bump_is_turned_off_gets_a_warning() {
+fn only_a_restore_whose_bump_is_turned_off_gets_a_warning() {
     let (kubernetes, plain) =
         (case("restore-kubernetes-unbumped"), case("members-dropped-silently"));
     let (warning, off) = ("is not bumped", "--bump-revision 0");
@@ -70,7 +73,7 @@ fn only_kubernetes_data_whose_bump_is_turned_off_gets_a_warning() {
         let told = shown(kubernetes.path(), &format!("restore backup.db --dry-run {flags}"), 0);
         assert!(!told.contains(warning), "{told}");
     }
-    assert!(!shown(plain.path(), &format!("restore three.db {off}"), 0).contains(warning));
+    assert!(shown(plain.path(), &format!("restore three.db {off}"), 0).contains(warning));
 }
 
 /// Moves the WAL of `data` to `log`, and writes the manifest `etcd.json` that names both.

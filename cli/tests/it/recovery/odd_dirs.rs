@@ -73,7 +73,11 @@ fn a_complete_log_replaces_a_missing_or_blank_db() {
         assert_eq!(code(&["save", "--data-dir", text(&data), text(&saved)]), Some(0), "{name}");
         assert_eq!(hash(&saved, &[]).1["hash"], ours["hash"], "{name}");
         let fresh = dir.path().join("fresh");
-        assert_eq!(code(&["restore", text(&data), "--data-dir", text(&fresh)]), Some(0), "{name}");
+        assert_eq!(
+            code(&["restore", text(&data), "--data-dir", text(&fresh), "--bump-revision=0"]),
+            Some(0),
+            "{name}"
+        );
         assert_eq!(hash(&fresh, &[]).1["hash"], ours["hash"], "{name}");
     }
 }

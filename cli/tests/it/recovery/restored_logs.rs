@@ -38,8 +38,7 @@ fn swap(key: &str, revision: i64, value: &str) -> InternalRaftRequest {
 /// keys of that backup.
 fn night(bump: i64, requests: &[InternalRaftRequest]) -> tempfile::TempDir {
     let dir = case("restored-cluster-db-lost");
-    let flags =
-        if bump > 0 { format!("--bump-revision {bump} --mark-compacted") } else { String::new() };
+    let flags = format!("--bump-revision {bump}");
     // This gives the cluster ID of etcdutl, which shows neither the backup nor the bump.
     let token = "--initial-cluster-token etcd-cluster";
     shown(dir.path(), &format!("restore lastweek.db --data-dir m {token} {flags}"), 0);

@@ -33,7 +33,11 @@ fn restore_and_salvage_derive_the_ids_of_each_release() {
         for line in sampled(2, release.lines("cluster-ids.txt")) {
             let (recorded, words) = line.split_once(": ").unwrap();
             words.split(' ').for_each(|word| stored.0.provide(word));
-            let planned = stored.run(0, &format!("{words} --dry-run"));
+            // Release 0.1.8 only bumped Kubernetes data and earlier revisions by default.
+            let was_bumped =
+                ["kube-", "--rev", "--bump-revision"].iter().any(|it| words.contains(it));
+            let bump = if was_bumped { "" } else { " --bump-revision 0" };
+            let planned = stored.run(0, &format!("{words} --dry-run{bump}"));
             let ids = [&planned["clusterId"], &planned["restored"][0]["memberId"]];
             assert_eq!(ids.map(|id| id.as_str().unwrap()).join(" "), recorded, "{words}");
         }

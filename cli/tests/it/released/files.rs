@@ -144,7 +144,7 @@ fn a_compressed_snapshot_opens_whole_and_restores() {
             &stored.run(0, "info compressed.db.zst")["manifest"],
             &stored.read_json("manifest.json"),
         );
-        stored.run(0, "restore compressed.db.zst --data-dir new");
+        stored.run(0, "restore compressed.db.zst --data-dir new --bump-revision 0");
         stored.assert_has_all_keys("new");
         stored.assert_unpacks("member.db.zst", "member.db");
         stored.assert_unpacks("chunks.db.zst", "blank.db");

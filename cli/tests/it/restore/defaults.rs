@@ -74,11 +74,13 @@ fn members_with_other_revisions_or_keys_get_other_ids() {
 }
 
 #[test]
-fn other_data_is_bumped_only_if_it_goes_back() {
+fn other_data_is_bumped_too_unless_that_is_turned_off() {
     let dir = unpack("clean-36");
     let dir = dir.path();
     let newest = revision(dir);
-    assert_eq!(outcome(dir, "restore snapshot.db").1, newest);
+    assert_eq!(outcome(dir, "restore snapshot.db").1, newest + BUMP);
+    assert_eq!(outcome(dir, "restore snapshot.db --mark-compacted").1, newest + BUMP);
+    assert_eq!(outcome(dir, "restore snapshot.db --bump-revision 5").1, newest + 5);
     let earlier = format!("restore snapshot.db --orphan-leases keep --rev {}", newest - 1);
     assert_eq!(outcome(dir, &earlier).1, newest - 1 + BUMP);
     assert_eq!(outcome(dir, &format!("{earlier} --bump-revision 0")).1, newest - 1);
@@ -88,20 +90,20 @@ fn other_data_is_bumped_only_if_it_goes_back() {
 /// These were computed from `engine/docs/restore.md` and the output of `etcdutl snapshot status` 3.5.
 #[test]
 fn the_derived_ids_never_change() {
-    for (name, id) in [("clean-36", "577328ab9ed3a187"), ("kube-36", "1cb22fd71950b88d")] {
-        assert_eq!(outcome(unpack(name).path(), "restore snapshot.db").0, id, "{name}");
+    for (name, bump, id) in
+        [("clean-36", 0, "577328ab9ed3a187"), ("kube-36", BUMP, "1cb22fd71950b88d")]
+    {
+        let line = format!("restore snapshot.db --bump-revision {bump}");
+        assert_eq!(outcome(unpack(name).path(), &line).0, id, "{name}");
     }
 }
 
 #[test]
 #[ignore = "slow: runs in the gate"]
-fn a_second_restore_of_a_node_is_refused_with_flags_that_work() {
-    // The first restore, and the cause that the second one reports.
-    for (name, first, cause) in [
-        ("clean-36", "", "already restored"),
-        ("kube-36", "", "already restored"),
-        ("kube-36", "--bump-revision 5000000000 --mark-compacted", "has reached revision"),
-    ] {
+fn a_second_restore_of_a_node_exceeds_the_first_one() {
+    for (name, first) in
+        [("clean-36", ""), ("kube-36", ""), ("kube-36", "--bump-revision 5000000000")]
+    {
         let dir = unpack(name);
         let dir = dir.path();
         let settings = format!("ETCD_DATA_DIR={}/node\n", dir.display());
@@ -110,13 +112,10 @@ fn a_second_restore_of_a_node_is_refused_with_flags_that_work() {
         let first = said(dir, &format!("{restore} {first}"), 0);
         sh(dir, "mv node-restored node");
 
-        let told = shown(dir, restore, 2);
-        assert!(told.contains(cause) && !dir.join("node-restored").exists(), "{told}");
-        let words = told.split_whitespace().skip_while(|word| *word != "--initial-cluster-token");
-        let second = said(dir, &format!("{restore} {}", Vec::from_iter(words).join(" ")), 0);
+        let second = said(dir, restore, 0);
         assert_ne!(second["clusterId"], first["clusterId"]);
         let revision = |answer: &serde_json::Value| answer["revision"].as_u64().unwrap();
-        assert!(revision(&second) >= revision(&first) + BUMP, "{second}");
+        assert_eq!(revision(&second), revision(&first) + BUMP, "{second}");
     }
 }
 
@@ -146,4 +145,10 @@ fn a_corrupt_alarm_that_survives_gives_exit_code_1() {
     let told = shown(dir, "restore cp1 --dry-run", 1);
     assert!(told.contains("alarm CORRUPT"), "{told}");
     shown(dir, "restore cp1 --dry-run --clear-alarms", 0);
+
+    sh(
+        dir,
+        &format!("mkdir b; {ETCDSNAP} save cp1 s.db > /dev/null 2>&1 || true; cat s.db > b/s.db"),
+    );
+    assert!(!shown(dir, "restore b", 2).contains("the newest intact one"));
 }

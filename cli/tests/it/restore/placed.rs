@@ -21,7 +21,7 @@ fn owners(dir: &Path, names: &[&str]) -> Vec<u32> {
 fn lost_and_found_is_no_obstacle_and_any_other_is_named() {
     let dir = case("lost-found-in-target");
     let dir = dir.path();
-    shown(dir, "restore backup.db --data-dir volume", 0);
+    shown(dir, "restore backup.db --data-dir volume --bump-revision 0", 0);
     assert_eq!(said(dir, "hashkv volume", 0)["hash"], 2_444_676_012_u64);
     assert!(
         shown(dir, "restore backup.db --data-dir volume", 2)
@@ -88,7 +88,7 @@ fn a_restore_that_drops_members_prints_the_flags_that_keep_them() {
     let told = shown(dir, "snapshot restore three.db --data-dir one", 0);
     assert!(told.contains("3 members (db1 db2 db3)") && told.contains("member add"), "{told}");
     let flags = told.lines().find(|line| line.starts_with("  --all-members")).unwrap();
-    let kept = said(dir, &format!("restore three.db {flags}"), 0);
+    let kept = said(dir, &format!("restore three.db {flags} --bump-revision 0"), 0);
     assert!(
         kept["members"].as_array().unwrap().len() == 3
             && !kept.to_string().contains("members-dropped"),

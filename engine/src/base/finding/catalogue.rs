@@ -89,7 +89,7 @@ catalogue! {
         "A copy or an upload was interrupted, or the compressed data was modified. All data after the point of damage is lost.",
         "Copy the file from its source again, or use another backup. If neither is possible, salvage the data that is still readable.", [Salvage]),
     /// Authentication is enabled in the restored data.
-    AuthEnabled("auth-enabled", Restore, [Warning: Harmless],
+    AuthEnabled("auth-enabled", Restore, [Note: Harmless],
         "Clients of the restored cluster need the same user names and passwords as in the old cluster. No data is lost.",
         "Before clients connect, make sure that you know the password of a user who has the root role.", [ShowUsers]),
     /// The WAL of this member is behind that of another member.
@@ -796,4 +796,8 @@ catalogue! {
     Redacted("redacted", Member, [Damage: RecordsWrong, Warning: Harmless, Note: Harmless],
         "The values in this file were replaced so that it can be shared. You can read and serve it, but it does not count as a backup.",
         "Use the original file or a backup to restore the cluster.", []),
+    /// The cluster was restored from a backup.
+    Restored("restored", Member, [Note: Harmless],
+        "A restore or a recovery began the timeline of this member, so the writes that followed the restored backup are not part of it. If the revision was not bumped, clients that kept running may have missed changes.",
+        "If you expected the restore and it was bumped, no action is needed. If it was not bumped, restart every client that has been running since before the restore.", [Info]),
 }

@@ -46,10 +46,7 @@ impl Opened {
         let key_space = KeySpace::open(&Store::new(self.database()?))?;
         let (status, revision) = (self.status_hash(progress)?, key_space.revision_to_bump());
 
-        // The id also depends on whether the restore cleared the alarms, so try both.
-        let bump = [false, true].into_iter().find_map(|clears_alarms| {
-            RestoredData { status, revision, clears_alarms, changes: None }.bump_in(id, &members)
-        });
+        let bump = RestoredData::bump_of_whole(status, revision, id, &members);
         Ok(bump.map(|bump| {
             let start = revision.saturating_add_unsigned(bump).max(key_space.current_revision());
             InferredRestore::proven(start, bump)

@@ -45,6 +45,7 @@ mod options;
 mod origin;
 mod other_wal;
 mod proof;
+mod query;
 mod read_cache;
 mod received;
 mod releases;
@@ -69,7 +70,7 @@ pub(crate) use archived::{
 #[cfg(feature = "search")]
 pub(crate) use backups::may_share_members;
 pub(crate) use backups::{
-    BackupFacts, BackupOrder, SeriesGrouping, group_into_series, is_clearly_later,
+    BackupFacts, BackupOrder, RecordOverlap, SeriesGrouping, group_into_series, is_clearly_later,
     set_times_from_paths,
 };
 pub use committed::Committed;
@@ -88,6 +89,7 @@ pub use opened::Opened;
 pub(crate) use options::NeededContent;
 pub use options::Options;
 pub(crate) use proof::{Assumptions, Proof};
+pub(crate) use query::query_db;
 pub use received::ReceivedDb;
 pub use retry::with;
 pub(crate) use retry::{query_with_retry, retry_while_files_change};

@@ -101,9 +101,6 @@ pub(crate) enum NeededContent {
     /// These parts of an intact compressed snapshot. Any other packed backup is unpacked. The db
     /// file, or the live records, go to this directory.
     ScanOrElseUnpack(StreamingScanNeeds, Option<PathBuf>),
-    /// Like `ScanOrElseUnpack` if the index of a compressed snapshot lists one of these keys, and
-    /// otherwise like `UnpackedDbFile`.
-    ScanIfAnyKeyIsLive(&'static [&'static [u8]], StreamingScanNeeds, Option<PathBuf>),
 }
 
 impl Default for NeededContent {
@@ -124,7 +121,7 @@ impl NeededContent {
     /// the job may need the unpacked db.
     pub(super) fn parts_to_scan(&self) -> Option<StreamingScanNeeds> {
         match self {
-            Self::UnpackedDbFile(_) | Self::ScanIfAnyKeyIsLive(..) => None,
+            Self::UnpackedDbFile(_) => None,
             Self::Records => {
                 Some(StreamingScanNeeds { reads_values: true, ..StreamingScanNeeds::default() })
             }
@@ -134,19 +131,16 @@ impl NeededContent {
 
     /// Keeps the unpacked file from becoming the job's output.
     fn clear_output_dir(&mut self) {
-        if let Self::UnpackedDbFile(output_dir)
-        | Self::ScanOrElseUnpack(_, output_dir)
-        | Self::ScanIfAnyKeyIsLive(_, _, output_dir) = self
-        {
+        if let Self::UnpackedDbFile(output_dir) | Self::ScanOrElseUnpack(_, output_dir) = self {
             *output_dir = None;
         }
     }
 
     pub(super) fn output_dir(&self) -> Option<&Path> {
         match self {
-            Self::UnpackedDbFile(output_dir)
-            | Self::ScanOrElseUnpack(_, output_dir)
-            | Self::ScanIfAnyKeyIsLive(_, _, output_dir) => output_dir.as_deref(),
+            Self::UnpackedDbFile(output_dir) | Self::ScanOrElseUnpack(_, output_dir) => {
+                output_dir.as_deref()
+            }
             Self::Records => None,
         }
     }

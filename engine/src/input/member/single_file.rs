@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    Error, InputKind, NeededContent, Opened, Options,
+    Error, InputKind, Opened, Options,
     data_dir::open_packed_member,
     db_file::{DbWithoutBuckets, open_db_file, refuse_other_program, verify_and_strip_checksum},
     open::open_by_kind,
@@ -100,13 +100,7 @@ fn unpack_if_packed(
         return Ok(None);
     };
 
-    let parts_to_scan = match &options.job.needed_content {
-        NeededContent::ScanIfAnyKeyIsLive(keys, parts, _) => {
-            lists_any_key(&archive, keys)?.then_some(*parts)
-        }
-        needed => needed.parts_to_scan(),
-    };
-    if let Some(wanted_parts) = parts_to_scan {
+    if let Some(wanted_parts) = options.job.needed_content.parts_to_scan() {
         if wanted_parts.reads_values {
             archive = archive.download_if_remote(unpacking, progress)?;
         }
@@ -124,18 +118,4 @@ fn unpack_if_packed(
     let content = archive.unpack(unpacking, output_dir, options.access, progress)?;
     let Some((source, unpacked)) = content else { return Ok(None) };
     Ok(Some(Opened::without_wal(located.clone(), source).unpacked_from(unpacked)))
-}
-
-/// Whether `archive` is a compressed snapshot whose index lists one of `keys`.
-fn lists_any_key(archive: &Archive, keys: &[&[u8]]) -> Result<bool, archive::Error> {
-    let Some(container) = archive.container()? else { return Ok(false) };
-    let mut is_listed = false;
-    for key in keys {
-        // Only the first key that is not less than `key` matters, so `false` stops the listing.
-        container.keys(key, |next| {
-            is_listed |= next.key == *key;
-            false
-        })?;
-    }
-    Ok(is_listed)
 }

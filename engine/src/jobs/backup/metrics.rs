@@ -48,6 +48,7 @@ pub struct Metrics {
     started: Instant,
     falls: Option<usize>,
     uncounted: Option<usize>,
+    before_restore: Option<usize>,
     pub(crate) labels: Labels,
 }
 
@@ -77,6 +78,7 @@ impl Metrics {
             started: Instant::now(),
             falls: None,
             uncounted: None,
+            before_restore: None,
             labels: Labels::default(),
         })
     }
@@ -94,6 +96,11 @@ impl Metrics {
     /// a later one, and how many backups count towards no retention rule. `None` means unknown.
     pub fn folder(&mut self, falls: Option<usize>, uncounted: Option<usize>) {
         (self.falls, self.uncounted) = (falls, uncounted);
+    }
+
+    /// Records how many backups in the folder are from before a restore. `None` means unknown.
+    pub fn before_restore(&mut self, backups: Option<usize>) {
+        self.before_restore = backups;
     }
 
     /// Writes the file. `saved` is `None` if the backup failed.
@@ -145,6 +152,13 @@ impl Metrics {
                     "Number of retained backups that do not count towards any retention rule.",
                 ),
                 self.uncounted,
+            ),
+            (
+                (
+                    "backups_before_restore",
+                    "Number of backups from before a restore, which this job never removes.",
+                ),
+                self.before_restore,
             ),
         ];
         let folder_gauges = folder_gauges

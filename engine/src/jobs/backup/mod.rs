@@ -20,6 +20,7 @@ mod naming;
 pub(crate) mod node_files;
 pub mod prune;
 pub(crate) mod receive;
+mod restored;
 pub mod save;
 pub mod verify;
 pub mod verify_many;

@@ -9,15 +9,16 @@ use std::{
 
 use serde::Serialize;
 
-pub use super::listing::Fall;
 use super::{
     catalog::{Depth, Item, Role, Shelf, describe_items, oldest_first, read_item},
     freshness::MAX_CLOCK_SKEW,
     list::Backup,
     listing::Listing,
+    restored::find_predecessors,
     save::Saved,
     verify,
 };
+pub use super::{listing::Fall, restored::BeforeRestore};
 use crate::{
     base::finding::Code,
     base::ids::{ClusterId, MemberId},
@@ -55,6 +56,10 @@ pub struct Options {
     /// Whether backups without a readable manifest count too, by the times of their files. The
     /// rules then apply to each series of names on its own.
     pub by_file_time: bool,
+    /// Whether the backups from before a restore count as those of the restored cluster. The last
+    /// one before the restore and the one that was restored always stay. [`prune_beside`] ignores
+    /// this, because a staging copy looks like a restore.
+    pub across_restores: bool,
 }
 
 impl Options {
@@ -89,6 +94,9 @@ pub struct Pruned {
     /// The other files that were deleted, or would be: node files, and what killed runs have left.
     #[serde(serialize_with = "paths", skip_serializing_if = "Vec::is_empty")]
     pub also_removed: Vec<PathBuf>,
+    /// The backups from before a restore, which [`prune_beside`] leaves alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_restore: Option<BeforeRestore>,
 }
 
 impl Pruned {
@@ -154,15 +162,21 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     let series_by_position =
         options.by_file_time.then(|| numbered_series(&backups, reading, progress));
     progress.go_on()?;
+    let group_of = |(position, pending): (usize, &mut PendingBackup<'_>)| match &series_by_position
+    {
+        Some(numbers) => numbers.get(&position).map(|InSeries { number, revision }| {
+            pending.backup.revision = *revision;
+            Group::Series(*number)
+        }),
+        None => pending.backup.facts.as_ref().map(Group::of),
+    };
+    let mut group_by_position = Vec::from_iter(backups.iter_mut().enumerate().map(group_of));
+    if options.across_restores {
+        join_restored_clusters(&mut backups, &mut group_by_position, reading, progress);
+        progress.go_on()?;
+    }
     let mut groups: BTreeMap<_, Vec<&mut PendingBackup<'_>>> = BTreeMap::new();
-    for (position, pending) in backups.iter_mut().enumerate().rev() {
-        let group = match &series_by_position {
-            Some(numbers) => numbers.get(&position).map(|InSeries { number, revision }| {
-                pending.backup.revision = *revision;
-                Group::Series(*number)
-            }),
-            None => pending.backup.facts.as_ref().map(Group::of),
-        };
+    for (pending, group) in backups.iter_mut().zip(group_by_position).rev() {
         match group {
             Some(group) => groups.entry(group).or_default().push(pending),
             None => pending.keep_uncounted(),
@@ -181,6 +195,25 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     }
     let orphans = listing.orphans().map(|(_, file)| file).collect();
     delete_marked_backups((dir, &listing), backups, orphans, pruned, reading, progress)
+}
+
+/// Moves each backup from before a restore into the group of the restored cluster.
+fn join_restored_clusters(
+    backups: &mut [PendingBackup<'_>],
+    groups: &mut [Option<Group>],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) {
+    let counted = Vec::from_iter((0..backups.len()).filter(|position| groups[*position].is_some()));
+    let facts = describe_items(counted.iter().map(|it| backups[*it].item), reading, progress);
+    let is_readable = |copy: usize| !backups[counted[copy]].is_locked;
+    let predecessors = find_predecessors(facts, is_readable, reading, progress);
+
+    for (&position, predecessor) in counted.iter().zip(predecessors) {
+        let Some(predecessor) = predecessor else { continue };
+        groups[position] = groups[counted[predecessor.successor]].clone();
+        backups[position].reason_to_keep = predecessor.reason_to_keep;
+    }
 }
 
 /// Returns each point at which the revision drops from an earlier backup to a later one, among the
@@ -295,6 +328,8 @@ pub fn prune_beside(
         Pruned { dry_run: options.dry_run || saved.output.dry_run, ..Pruned::default() };
     apply_retention_policy(group, (&listing, now), &mut pruned, options, progress)?;
     pruned.falls.extend(listing.fall_to_new_cluster(new));
+    pruned.before_restore =
+        Some(BeforeRestore::count(path, &listing, reading)).filter(|it| it.backups > 0);
     if is_superseded {
         // Only a run that has read its own backup again removes others.
         for pending in backups.iter_mut().filter(|pending| pending.removed) {
@@ -381,7 +416,7 @@ fn delete_marked_backups<'l>(
 }
 
 /// The backups to which the rules apply together.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Group {
     Cluster(ClusterId),
     /// A plain snapshot has no cluster id, but it lists the members.
@@ -450,7 +485,9 @@ fn apply_retention_policy(
         let RetentionPlan { keep_reasons: reasons, revision_drops: falls } =
             RetentionPlan::new(&candidates, &options.policy, now);
         for (pending, reasons) in backups.iter_mut().zip(reasons) {
-            (pending.removed, pending.reasons) = (reasons.is_empty(), reasons);
+            pending.reasons = reasons;
+            pending.reasons.extend(pending.reason_to_keep);
+            pending.removed = pending.reasons.is_empty();
         }
         for (position, pending) in backups.iter_mut().enumerate() {
             let has_local_checksums =
@@ -568,6 +605,8 @@ struct PendingBackup<'i> {
     backup: Backup,
     removed: bool,
     reasons: Vec<&'static str>,
+    /// Why it stays although no rule may keep it.
+    reason_to_keep: Option<&'static str>,
     /// Whether it counts although the caller cannot decrypt it.
     is_locked: bool,
     /// Whether it was just written and verified.
@@ -604,6 +643,7 @@ impl<'i> PendingBackup<'i> {
             backup,
             removed: false,
             reasons: Vec::new(),
+            reason_to_keep: None,
             is_locked,
             is_new: false,
             is_checked: false,
@@ -622,6 +662,7 @@ impl<'i> PendingBackup<'i> {
             backup,
             removed: false,
             reasons: Vec::new(),
+            reason_to_keep: None,
             is_locked: true,
             is_new: false,
             is_checked: false,

@@ -19,6 +19,7 @@ use crate::{
     input::container::Manifest,
     input::datadir::Kind,
     input::member::{NeededContent, Options},
+    input::timelines::Restore,
     jobs::{Answered, Input, ask_about_few, reading::json},
     recovery::diagnose::StartOutcome,
 };
@@ -83,6 +84,9 @@ pub struct Info {
     /// Start times of the members' servers, as far as requests or leases show them, in ascending
     /// order.
     pub starts: Vec<Start>,
+    /// The restore that began the timeline. JSON omits it if nothing shows one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Restore>,
     /// The etcd release line whose rules were used to apply the WAL.
     pub written_by: Option<String>,
     /// Number of live keys.

@@ -1,10 +1,11 @@
 //! Restores an input into new data dirs, on which etcd starts.
 
 mod checked;
+mod earlier;
 mod from_compressed;
 mod handover;
 mod lone_file;
-mod repeated;
+
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -15,12 +16,14 @@ use serde::{Serialize, Serializer};
 
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
+pub(crate) use self::earlier::ReplacedMember;
+use self::earlier::Surroundings;
 pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning};
-pub(crate) use self::repeated::ReplacedMember;
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
     base::finding::{Code, Consequence, Finding, Place},
     base::ids::{ClusterId, MemberId},
+    base::memory_watch::MemoryWatch,
     base::progress::Progress,
     base::staging::Owner,
     error::Error,
@@ -38,7 +41,7 @@ use crate::{
     keyspace::schema::{Store, members, small},
     keyspace::snapshot::Verification,
     recovery::diagnose::unused_data_warnings,
-    recovery::restore::{self, LaterHistory, Member, Outcome, Plan, USUAL_KUBERNETES_KEYS},
+    recovery::restore::{self, Member, Outcome, Plan},
     recovery::voters::OldMembership,
 };
 
@@ -60,7 +63,7 @@ pub struct Options {
     /// not matter.
     pub(crate) is_for_other_machine: bool,
     /// The member whose data dir the new one is going to replace, if that is known.
-    pub(crate) replaced: ReplacedMember,
+    pub(crate) replaced: Option<ReplacedMember>,
 }
 
 /// The data dirs that were created, or would be created.
@@ -120,6 +123,12 @@ pub struct Restored {
     pub db_bytes: u64,
     /// By how much the revision was raised.
     pub bump_revision: u64,
+    /// The backup or data dir whose revision has made the automatic bump larger.
+    #[serde(skip)]
+    pub bump_raised_by: Option<PathBuf>,
+    /// Whether etcd is running on a data dir beside the new one.
+    #[serde(skip)]
+    pub is_beside_running_member: bool,
     /// Whether the [integrity](StateRead::integrity) of `state` is anything but intact. `findings`
     /// says why.
     #[serde(skip)]
@@ -213,8 +222,12 @@ pub(super) fn restore_with_adjusted_plan(
         state.require_acceptable_copy(&reading)?;
 
         adjust_plan(input, &mut plan);
-        let mut restored =
-            restore_opened_input(input, &plan, options, &KnownInputFacts::default(), progress)?;
+        // A file nearby that does not fit into memory must not fail the restore.
+        let surroundings =
+            MemoryWatch::default().during(|| Surroundings::read(input, &plan, options));
+        let known = KnownInputFacts { surroundings: Some(&surroundings), ..Default::default() };
+        let mut restored = restore_opened_input(input, &plan, options, &known, progress)?;
+        restored.is_beside_running_member = surroundings.has_running_member();
         restored.is_suspect = !state.integrity().is_intact();
         restored.state = state;
 
@@ -267,11 +280,8 @@ fn reading_options(plan: &Plan, options: &Options) -> member::Options {
     let reads_values = !options.dry_run;
     let scan =
         StreamingScanNeeds { reads_values, integrity_level, ..StreamingScanNeeds::default() };
-    let needed_content = if plan.rewrites_db() {
+    let needed_content = if plan.will_rewrite_db() {
         NeededContent::ScanOrElseUnpack(scan, temp_dir_override)
-    } else if plan.may_bump_automatically() && !plan.contents.keep_history {
-        // A bump drops the history, so Kubernetes data need not be unpacked.
-        NeededContent::ScanIfAnyKeyIsLive(&USUAL_KUBERNETES_KEYS, scan, temp_dir_override)
     } else {
         NeededContent::UnpackedDbFile(temp_dir_override)
     };
@@ -294,7 +304,7 @@ fn add_input_findings(
 
 /// Reports an active CORRUPT alarm. Unreadable alarms count as none, because the verification
 /// refuses such a db.
-fn corrupt_alarm(input: &Input) -> Option<Finding> {
+pub(super) fn corrupt_alarm(input: &Input) -> Option<Finding> {
     let alarms = small::alarms(&Store::new(input.db().ok()?)).ok()?;
     let is_active = alarms.records.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt);
     let message = "the CORRUPT alarm is active, so the members of the cluster had different data";
@@ -332,6 +342,8 @@ pub(crate) struct KnownInputFacts<'k> {
     pub quota_bytes: Option<u64>,
     /// The highest revision that other inputs may have.
     pub highest_revision: i64,
+    /// The files that may show earlier restores. A recovery has examined its own inputs instead.
+    pub surroundings: Option<&'k Surroundings>,
 }
 
 /// Verifies `input` and writes the data dirs of `plan`. They get their final names only after the
@@ -349,20 +361,22 @@ pub(crate) fn restore_opened_input(
         ClusterStartupAdvisor::new(input, &options.reading, &store, plan, &options.plan, known)?;
     let input_summary = InputSummary::read(input, options, known);
 
-    let mut writer =
-        DataDirWriter { input, plan, options, earlier_verification: known.verification, progress };
-    let later_history = LaterHistory {
-        is_cut_off: options.reading.moment.is_some(),
-        highest_revision: startup_advisor.highest_old_revision,
+    let mut writer = DataDirWriter {
+        input,
+        plan,
+        options,
+        earlier_verification: known.verification,
+        surroundings: known.surroundings,
+        progress,
     };
-    let bumped_plan = writer.plan_with_automatic_bump(&store, later_history)?;
+    let bumped_plan =
+        writer.plan_with_automatic_bump(&store, startup_advisor.highest_old_revision)?;
     writer.plan = &bumped_plan;
 
     let RestoreInProgress { contents, files, verification } =
         writer.verify_input_and_start_writing()?;
     let plan = contents.plan();
     let staged = writer.finish_data_dirs(&contents, files)?;
-    options.replaced.refuse_reuse(plan, staged.outcome())?;
 
     // This reads the input, so it runs before its last check and before anything gets its name.
     let mut warnings = startup_advisor.warnings(plan, staged.outcome())?;
@@ -444,6 +458,8 @@ fn describe_restore(
         old_cluster: startup_advisor.old_initial_cluster,
         db_bytes: outcome.db_bytes,
         bump_revision: plan.bump_revision,
+        bump_raised_by: plan.served.clone().filter(|_| plan.is_bump_automatic).map(|it| it.path),
+        is_beside_running_member: false,
         is_suspect: false,
         #[cfg(feature = "kube")]
         token: plan.token.clone(),

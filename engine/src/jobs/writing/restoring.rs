@@ -56,7 +56,7 @@ fn explain_planning_error(error: restore::Error, output_dirs: &[PathBuf]) -> Err
 /// Adds a hint to an error of a restore.
 pub fn restore_error(error: restore::Error) -> Error {
     let hint = match &error {
-        restore::Error::BumpWithoutMark => Some(Hint::BumpAndMark),
+        restore::Error::MarkWithoutBump => Some(Hint::BumpAndMark),
         restore::Error::DataDir { .. } => Some(Hint::OtherDataDir),
         restore::Error::Orphans { .. } => Some(Hint::OrphanLeases),
         _ => None,

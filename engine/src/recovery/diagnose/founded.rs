@@ -1,5 +1,6 @@
-//! Recognises the cluster that etcd bootstraps when it starts on a wiped node. Its clients fill
-//! that with their defaults at once, so it is neither empty nor damaged.
+//! Says how a member's cluster began: with a restore, or with a recent bootstrap. etcd bootstraps a
+//! cluster when it starts on a wiped node, and its clients fill that with their defaults at once, so
+//! it is neither empty nor damaged.
 
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -9,6 +10,7 @@ use crate::{
         clock::Clock,
         member::{Opened, WalFacts},
         replay::RaftFiles,
+        timelines::Restore,
     },
     keyspace::mvcc::{Error, KeySpace, View},
     keyspace::schema::Store,
@@ -23,12 +25,17 @@ const BOOTSTRAP_TERM: u64 = 1;
 /// `kubeadm init` writes this key, and no API server does.
 const KUBEADM_CONFIG_KEY: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
 
-/// Says when a young cluster was bootstrapped.
-pub(super) fn recent_bootstrap_finding(
+/// Says that the cluster was restored, or when it was bootstrapped if it is young.
+pub(super) fn origin_finding(
     opened: &Opened,
     clock: &Clock,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
+    // The checks of the db report what keeps this from reading it.
+    if let Ok(Some(restore)) = Restore::of(opened) {
+        let message = format!("this cluster was restored {restore}");
+        return Ok(Some(Finding::note(Code::Restored, Place::File, message)));
+    }
     Ok(kubernetes_bootstrap_warning(opened, clock, progress)?
         .or_else(|| bootstrap_note(opened, clock)))
 }

@@ -1,8 +1,7 @@
-//! Finds the histories that a restore has abandoned, among the parts that the caller did not name,
-//! or that lie aside in a data dir.
+//! Finds the backups and old member dirs that a deliberate restore has abandoned.
 //!
-//! Such a part is a possible loss until the present history has a backup of its own: by then,
-//! somebody has chosen to live with the restore.
+//! A restore counts as deliberate once etcd has run on it, or the restored cluster has a backup of
+//! its own. The writes that it discarded are then named, but are no loss.
 
 use std::{fs::Metadata, path::Path};
 
@@ -20,6 +19,7 @@ use super::{
 use crate::{
     base::time::Time,
     input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
+    input::timelines::{Restore, Timelines},
     recovery::input_index::PerInput,
 };
 
@@ -56,6 +56,23 @@ impl DataLossLedger {
             }
         })
     }
+
+    /// Replaces the reports on `path`, from `first_report_index` on, by one that says that a restore
+    /// has abandoned it. That one keeps the count of the discarded writes.
+    pub(super) fn report_as_abandoned(
+        &mut self,
+        first_report_index: usize,
+        path: &Path,
+        part: LedgerPart,
+    ) {
+        let counted =
+            self.possible_losses_since(first_report_index).find(|it| it.revisions.is_some());
+        let mut report = counted.cloned().unwrap_or_default();
+        report.set_cause(LossCheckOutcome::SupersededByDeliberateRestore);
+        (report.timeline, report.entries) = Default::default();
+        self.reports.truncate(first_report_index);
+        self.add_report(path, part, report);
+    }
 }
 
 /// A backup or a copy of a member that may be from before a restore.
@@ -71,44 +88,40 @@ struct OldCopy {
 }
 
 impl UnusedFileChecker<'_> {
-    /// Replaces the reports on `input`, from `first_report_index` on, by a note, if it is an old
-    /// member dir from before a deliberate restore, inside a data dir that the user gave too.
-    /// Giving both must not have a worse result than giving the data dir alone.
+    /// Replaces the reports on the given `input`, from `first_report_index` on, by a note, if it is
+    /// from before a deliberate restore.
     ///
-    /// That is only done for a lack of evidence. Reports that prove a loss stay, because a user who
-    /// names this dir may want those writes back.
-    pub fn excuse_replaced_member_dir(
+    /// That holds for a backup, and for an old member dir inside a data dir that the user gave too.
+    /// The reports on such a dir stay if they prove a loss, because a user who names it may want
+    /// those writes back.
+    pub fn excuse_abandoned_input(
         &self,
         ledger: &mut DataLossLedger,
         input: &RecoveryInput<'_>,
         first_report_index: usize,
     ) -> Result<(), LedgerError> {
-        let is_leftover_in_given_data_dir = self.enclosing_input.member_files().is_some()
-            && self.given_inputs.iter().any(|data_dir| input.path.parent() == Some(data_dir.path));
-        if !is_leftover_in_given_data_dir {
+        if !ledger.may_restore_explain_losses(first_report_index) {
             return Ok(());
         }
 
         let has_unrecovered_writes = ledger.has_proven_loss_since(first_report_index);
-        if has_unrecovered_writes || !ledger.may_restore_explain_losses(first_report_index) {
-            return Ok(());
-        }
-
-        if self.is_superseded_by_restore(input, has_unrecovered_writes)? {
-            ledger.replace_reports_from(
-                first_report_index,
-                input.path,
-                LedgerPart::File,
-                LossCheckOutcome::SupersededByDeliberateRestore,
-            );
+        let is_abandoned = if self.enclosing_input.member_files().is_some() {
+            self.given_inputs.iter().any(|data_dir| input.path.parent() == Some(data_dir.path))
+                && !has_unrecovered_writes
+                && self.is_superseded_by_restore(input, has_unrecovered_writes)?
+        } else {
+            let db_and_wal = DbAndWal::read(input, None)?;
+            self.has_run_since_restore(input, &db_and_wal, has_unrecovered_writes)?
+        };
+        if is_abandoned {
+            ledger.report_as_abandoned(first_report_index, input.path, LedgerPart::File);
         }
         Ok(())
     }
 
-    /// Whether `input`, a backup or a copy of a member, is from before a restore that the admin has
-    /// clearly accepted, because the cluster has been backed up since. Its later writes are then no
-    /// loss. `has_unrecovered_writes` says whether it is proven to have writes that the recovered
-    /// data lacks.
+    /// Whether `input`, a backup or a copy of a member, is from before a deliberate restore.
+    /// `has_unrecovered_writes` says whether it is proven to have writes that the recovered data
+    /// lacks.
     pub fn is_superseded_by_restore(
         &self,
         input: &RecoveryInput<'_>,
@@ -116,6 +129,11 @@ impl UnusedFileChecker<'_> {
     ) -> Result<bool, LedgerError> {
         let archived_wal = None;
         let db_and_wal = DbAndWal::read(input, archived_wal)?;
+        if db_and_wal.is_backup()
+            && self.has_run_since_restore(input, &db_and_wal, has_unrecovered_writes)?
+        {
+            return Ok(true);
+        }
 
         // `revision_drop_cause` is set if the next backup in the folder has a
         // lower revision than `input`. If that backup shows a restore, it is the later backup that
@@ -134,6 +152,57 @@ impl UnusedFileChecker<'_> {
             Some(db) if is_restore_accepted => self.evidence.may_db_predate_last_restore(db),
             _ => Ok(is_restore_accepted),
         }
+    }
+
+    /// Whether the backup `input` was taken before etcd started on a restore of the same cluster,
+    /// and the recovered data continues that restore.
+    fn has_run_since_restore(
+        &self,
+        input: &RecoveryInput<'_>,
+        db_and_wal: &DbAndWal<'_>,
+        has_unrecovered_writes: bool,
+    ) -> Result<bool, LedgerError> {
+        let (evidence, recovered_db) = (self.evidence, self.evidence.recovered_db);
+        let old_copy = self.describe_old_copy(input, db_and_wal, has_unrecovered_writes);
+        let (Some(old_copy), Some(old_db)) = (old_copy, &db_and_wal.db) else { return Ok(false) };
+        let starts = evidence.recovered_log_slices().map(|entries| entries.iter().copied());
+        let start = starts.filter_map(Restore::latest_possible_time).min();
+        // The time of a continuous archive or a chain of deltas is not that of its last write.
+        let is_single_backup = input
+            .opened
+            .is_ok_and(|it| !it.is_continuous_archive() && it.applied_deltas().is_empty());
+        if !is_single_backup || old_copy.facts.time.is_none() || old_copy.facts.time > start {
+            return Ok(false);
+        }
+
+        let [mut old, mut recovered] = [old_copy.facts.clone(), recovered_db.backup_facts(start)];
+        old.add_db(old_db.bolt_db)?;
+        recovered.add_db(recovered_db.bolt_db)?;
+        // Once the WAL is purged, a machine that was set back looks like a restore without a bump.
+        let has_other_bump = recovered.bumped_to.is_some() && recovered.bumped_to != old.bumped_to;
+        let may_be_same_timeline =
+            old.bumped_to.is_some() && !has_other_bump && old.members == recovered.members;
+        if may_be_same_timeline
+            || !(evidence.restore_index().is_some() || has_other_bump)
+            || evidence.shares_record_after_restore(old_db)?
+            || (!has_other_bump && self.has_unexplained_divergence(&old_copy, db_and_wal)?)
+        {
+            return Ok(false);
+        }
+
+        let mut recovered_copies = vec![recovered];
+        for db in evidence.contained_inputs.iter().filter_map(|input| input.db.as_ref()) {
+            let mut facts = BackupFacts::default();
+            facts.add_db(db.bolt_db)?;
+            recovered_copies.push(facts);
+        }
+        let old_position = recovered_copies.len();
+        let unchosen = self.given_inputs.iter().flat_map(|input| input.unchosen_files);
+        let unchosen = unchosen.filter(|file| file.entry.may_be_backup());
+        let unchosen = unchosen.map(|file| BackupFacts::from_file(&file.entry, self.options));
+        let copies = recovered_copies.into_iter().chain([old]).chain(unchosen);
+        let relatives = Timelines::new(copies.collect()).proven_relatives(old_position);
+        Ok(relatives.iter().any(|copy| *copy < old_position))
     }
 
     /// Whether three things happened in this order: `input`, an old backup or member dir, was

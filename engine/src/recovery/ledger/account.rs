@@ -174,11 +174,7 @@ impl DataLossLedger {
                         given_inputs,
                         options,
                     );
-                    file_checker.excuse_replaced_member_dir(
-                        &mut ledger,
-                        input,
-                        first_report_index,
-                    )?;
+                    file_checker.excuse_abandoned_input(&mut ledger, input, first_report_index)?;
                     ledger.report_unused_data(&file_checker)?;
                 }
                 Err(error) => ledger.report_unreadable(input.path, error),

@@ -334,7 +334,7 @@ impl OldAndNewDb<'_> {
     /// The bump marker gives it if the bump was large and round. A small bump cannot be told from
     /// writes, so the result is then `None`. Without a bump, it is the revision minus the raft
     /// index.
-    fn estimate_restored_revision(&self, comparison: &RecordComparison<'_>) -> Option<i64> {
+    pub fn estimate_restored_revision(&self, comparison: &RecordComparison<'_>) -> Option<i64> {
         if let Some(revision_without_round_bump) = comparison.new_restored_from
             && let Some(bumped_revision) = comparison.new_bumped_to
         {

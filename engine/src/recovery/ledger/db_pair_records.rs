@@ -85,9 +85,46 @@ impl OldAndNewDb<'_> {
         }
 
         let diverged_after = self.last_revision_before_divergence(comparison, differing_revision);
+        let diverged_after = diverged_after.max(self.last_revision_before_restore(comparison));
+        let diverged_after = self.common_backup_after(diverged_after)?.unwrap_or(diverged_after);
         let report =
             self.describe_old_writes_after(diverged_after, LossCheckOutcome::DivergedTimeline)?;
         Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }))
+    }
+
+    /// Returns a revision up to which the new db was restored from the old one's timeline, unless
+    /// their records contradict that.
+    fn last_revision_before_restore(&self, comparison: &RecordComparison<'_>) -> i64 {
+        let is_common = |revision: &i64| {
+            *revision < self.old_db.revision
+                && comparison.newest_matching_revision > 0
+                && comparison.first_conflicting_revision.is_none_or(|first| first > *revision)
+        };
+        self.estimate_restored_revision(comparison).filter(is_common).unwrap_or(EMPTY_DB_REVISION)
+    }
+
+    /// Returns the revision of the latest backup after `revision` that both dbs continue. Their
+    /// compactions may have removed the records that they had in common up to there.
+    fn common_backup_after(&self, revision: i64) -> Result<Option<i64>, Error> {
+        let backups = self.new_db_evidence.inputs.iter().filter(|input| input.is_backup());
+        let possible_forks = revision + 1..self.old_db.revision.min(self.new_db.revision + 1);
+
+        let mut latest = None;
+        for backup in backups.filter_map(|input| input.db.as_ref()) {
+            let continues_backup = |db| {
+                let progress = self.new_db_evidence.progress;
+                let comparison = RecordComparison::between(backup, backup.revision, db, progress)?;
+                let has_common_past = comparison.newest_matching_revision > 0;
+                Ok::<_, Error>(has_common_past && comparison.first_differing_revision.is_none())
+            };
+            if possible_forks.contains(&backup.revision)
+                && continues_backup(self.old_db)?
+                && continues_backup(self.new_db)?
+            {
+                latest = latest.max(Some(backup.revision));
+            }
+        }
+        Ok(latest)
     }
 
     /// The revision of the last equal record before the difference. It is always below the old db's

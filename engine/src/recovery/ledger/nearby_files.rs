@@ -287,12 +287,7 @@ impl<'s> UnusedFileChecker<'s> {
                 ledger.has_proven_loss_since(first_report_index),
             )?
         {
-            ledger.replace_reports_from(
-                first_report_index,
-                path,
-                LedgerPart::File,
-                LossCheckOutcome::SupersededByDeliberateRestore,
-            );
+            ledger.report_as_abandoned(first_report_index, path, LedgerPart::File);
             ledger.is_highest_served_revision_unknown = was_highest_revision_unknown;
         }
 

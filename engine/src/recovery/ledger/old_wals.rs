@@ -12,7 +12,7 @@ use super::{
     log_entries::{WalEntries, are_consecutive},
     proof::{RecoveredPrefix, RecoveryEvidence},
     reason::WalEvidence,
-    records::{ROUND_BUMP_UNIT, revision_before_round_bump},
+    records::revision_before_round_bump,
     requests::{
         MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_named_revision,
         may_write_keys, revision_conditions,
@@ -25,6 +25,7 @@ use crate::{
         requestpb::{InternalRaftRequest, KeyWrite},
         wire::{EntryRef, KeyValueRef},
     },
+    keyspace::mvcc::ROUND_BUMP_UNIT,
     keyspace::mvcc::{Error, Record},
 };
 

@@ -64,7 +64,7 @@ pub enum LossCheckOutcome {
         error: String,
     },
     DivergedTimeline,
-    /// It is from before a restore, and the cluster has been backed up since.
+    /// It is from before a restore on which the cluster has run since.
     SupersededByDeliberateRestore,
     /// The members have diverged, which explains the inner reason.
     CausedByDivergedMembers(Box<LossCheckOutcome>),

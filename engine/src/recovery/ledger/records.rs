@@ -13,11 +13,8 @@ use crate::{
         bolt::{self, Item},
         pb::wire::KeyValueRef,
     },
-    keyspace::mvcc::{Error, KeyIndex, Record},
+    keyspace::mvcc::{Error, KeyIndex, ROUND_BUMP_UNIT, Record, is_round_bump},
 };
-
-/// People choose a multiple of this as a large revision bump, and no accident gives one.
-pub const ROUND_BUMP_UNIT: i64 = 1_000_000;
 
 /// The key of the record that marks the revision bump of a restore.
 const BUMP_MARKER_KEY: &[u8] = b"";
@@ -43,6 +40,9 @@ pub struct RecordComparison<'a> {
     pub differing_records: BTreeSet<RecordId>,
     /// The lowest revision at which they disagree.
     pub first_differing_revision: Option<i64>,
+    /// The lowest revision under which both have different records, or only one has a record that
+    /// the other cannot have compacted.
+    pub first_conflicting_revision: Option<i64>,
     /// Whether more differs than the value of a record.
     pub differs_in_more_than_values: bool,
 }
@@ -53,10 +53,6 @@ pub struct RecordComparison<'a> {
 pub fn revision_before_round_bump(lowest_possible: i64, bumped: i64) -> i64 {
     let revisions_not_from_bump = (bumped - lowest_possible) % ROUND_BUMP_UNIT;
     lowest_possible + revisions_not_from_bump
-}
-
-fn is_round_bump(added_revisions: i64) -> bool {
-    added_revisions % ROUND_BUMP_UNIT == 0
 }
 
 impl<'a> RecordComparison<'a> {
@@ -74,6 +70,8 @@ impl<'a> RecordComparison<'a> {
         let mut comparison = Self::default();
         let has_compared_everything =
             comparison.compare_revisions(old_db, old_revision, new_db, progress)?;
+
+        comparison.first_conflicting_revision = comparison.first_differing_revision;
 
         let old_end = old_revision.max(old_db.key_space.last_record());
         let is_old_revision_readable = old_db.compact_revision <= old_end;
@@ -250,7 +248,7 @@ impl<'a> RecordComparison<'a> {
         }
 
         let may_be_bump_compaction = self.new_restored_from == Some(old_revision)
-            && is_round_bump(new_db.compact_revision - old_revision);
+            && is_round_bump(old_revision, new_db.compact_revision);
         if !may_be_bump_compaction {
             return Ok(true);
         }

@@ -50,9 +50,13 @@ impl RecoveryEvidence<'_, '_> {
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?;
 
         // A cluster that has started empty creates its first keys at the same revisions again.
-        let differs_only_at_end = comparison
-            .first_differing_revision
-            .is_none_or(|revision| revision > comparison.newest_matching_revision);
+        // After a bump, the versions that the restore has brought back differ too.
+        let first_difference = match comparison.new_restored_from {
+            Some(_) => comparison.first_conflicting_revision,
+            None => comparison.first_differing_revision,
+        };
+        let differs_only_at_end =
+            first_difference.is_none_or(|revision| revision > comparison.newest_matching_revision);
         let has_common_past = comparison.equal_records >= MIN_SHARED_RECORDS
             || (comparison.equal_records > 0 && differs_only_at_end);
 
@@ -62,7 +66,7 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether `old_db` has a record that the recovered data's cluster wrote after its last
     /// restore. The bump marker of that restore shows where it was. Without one, only the very last
     /// recovered record is sure to be from after it.
-    fn shares_record_after_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
+    pub fn shares_record_after_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
         let mut is_after_last_restore = false;
         let mut shares_record_after_bump = false;
         let mut shares_current_record = false;

@@ -23,7 +23,7 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         Unreadable { error } => &format!("it cannot be read: {error}"),
         DivergedTimeline => "the recovered data is on a diverged timeline",
         SupersededByDeliberateRestore => {
-            "this data predates a restore, and the cluster has been backed up since then"
+            "this data predates a restore of the cluster, which discarded any later writes"
         }
         CausedByDivergedMembers(_) => "the members have diverged",
         DroppedByEarlierRecovery(inner) => {

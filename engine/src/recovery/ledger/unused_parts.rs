@@ -124,12 +124,7 @@ impl DataLossLedger {
             && is_followed_by_restore()
             && evidence.may_db_predate_last_restore(&IntactDb::from_opened(&final_data)?)?
         {
-            self.replace_reports_from(
-                first_report_index,
-                &run.path,
-                LedgerPart::ArchivedTimeline,
-                LossCheckOutcome::SupersededByDeliberateRestore,
-            );
+            self.report_as_abandoned(first_report_index, &run.path, LedgerPart::ArchivedTimeline);
         }
 
         // A compaction can erase each trace of a rollback from the recovered data, but not from the

@@ -3,49 +3,45 @@
 //! Nodes restore separately and must agree, so each choice depends only on the input and the
 //! options.
 
-use super::{Contents, Error, Plan, kubernetes::is_kubernetes_store, plan::find_member};
+use super::{Contents, Error, Plan, plan::find_member};
 use crate::{
     base::ids::StableHasher,
+    formats::pb::etcdserverpb::AlarmType,
     keyspace::{
         derived_id::RestoredData,
-        mvcc::{KeySpace, bump_past},
-        schema::Store,
+        mvcc::{self, KeySpace, bump_past},
+        schema::{Store, small},
     },
 };
 
-/// What the reader of the input knows about the revisions after its db.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LaterHistory {
-    /// Whether the input was read only up to a point in time.
-    pub is_cut_off: bool,
-    /// The highest revision that the old cluster is known to have reached, or 0.
-    pub highest_revision: i64,
-}
-
 impl Plan {
-    /// Whether the data decides if the revision is bumped.
-    pub(crate) fn may_bump_automatically(&self) -> bool {
+    /// Whether the caller has left the bump open.
+    fn bumps_automatically(&self) -> bool {
         self.bump_revision == 0 && !self.contents.keep_revision
     }
 
-    /// Adds a bump if clients would otherwise see revisions again and miss changes. Kubernetes
-    /// keeps its caches across a restore, and an earlier revision is certain to be lower.
+    /// Whether the db is written again record by record, once the bump has been chosen.
+    pub(crate) fn will_rewrite_db(&self) -> bool {
+        self.rewrites_db() || (self.bumps_automatically() && !self.contents.keep_history)
+    }
+
+    /// Adds a bump, so that no client sees a revision twice. `highest_revision` is the highest one
+    /// that the input shows apart from `store`, or 0.
     ///
     /// # Errors
     /// If the revision of `store` cannot be read.
     pub(crate) fn with_automatic_bump(
         &self,
         store: &Store<'_>,
-        later: LaterHistory,
+        highest_revision: i64,
     ) -> Result<Self, Error> {
-        let chosen_revision = self.contents.revision.filter(|revision| *revision > 0);
-        let goes_back = later.is_cut_off || chosen_revision.is_some();
-        if !self.may_bump_automatically() || !(goes_back || is_kubernetes_store(store)?) {
+        if !self.bumps_automatically() {
             return Ok(self.clone());
         }
 
+        let chosen_revision = self.contents.revision.filter(|revision| *revision > 0);
         let newest = KeySpace::open(store)?.current_revision();
-        let gap = newest.max(later.highest_revision).abs_diff(chosen_revision.unwrap_or(newest));
+        let gap = newest.max(highest_revision).abs_diff(chosen_revision.unwrap_or(newest));
         Ok(Self {
             bump_revision: bump_past(gap),
             is_bump_automatic: true,
@@ -64,14 +60,19 @@ impl Plan {
         store: &Store<'_>,
         status: (u32, u64),
     ) -> Result<Self, Error> {
+        let mut plan = self.clone();
+        // etcd raises NOSPACE again if the db is still too large. The id keeps out members that
+        // have kept the alarm, and would diverge.
+        let alarms = small::alarms(store).map_err(mvcc::Error::from)?.records;
+        plan.contents.clear_alarms |=
+            !alarms.is_empty() && alarms.iter().all(|it| it.alarm() == AlarmType::Nospace);
+
         let data = RestoredData {
             status,
             revision: KeySpace::open(store)?.revision_to_bump(),
-            clears_alarms: self.contents.clear_alarms,
+            clears_alarms: plan.contents.clear_alarms,
             changes: hash_of_changes(&self.contents),
         };
-
-        let mut plan = self.clone();
         if plan.token.is_empty() {
             plan.token = data.token(plan.bump_revision);
         }

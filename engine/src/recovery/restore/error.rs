@@ -26,12 +26,9 @@ pub enum Error {
     /// An advertised URL is invalid.
     #[error("advertised peer URLs")]
     Advertised(#[source] UrlError),
-    /// Only one of `bump_revision` and `mark_compacted` is set. etcd allows neither without the
-    /// other: without the compaction, watches could miss events.
-    #[error(
-        "you must both raise the revision and mark it as compacted, or do neither. Otherwise, watches would silently miss events"
-    )]
-    BumpWithoutMark,
+    /// `mark_compacted` is set, but the revision is to be kept.
+    #[error("only a bumped revision can be marked as compacted")]
+    MarkWithoutBump,
     /// The raised revision would exceed the range of revisions, or leave too few for the new
     /// cluster.
     #[error(

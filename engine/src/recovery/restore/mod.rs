@@ -15,7 +15,7 @@ mod error;
 mod execute;
 pub mod identity;
 mod json;
-mod kubernetes;
+
 mod owner;
 mod place;
 mod plan;
@@ -29,10 +29,9 @@ mod warnings;
 
 pub(crate) use self::{
     db::add_revision_bump,
-    defaults::LaterHistory,
     execute::UnverifiedRestoreFiles,
-    kubernetes::USUAL_KUBERNETES_KEYS,
     place::describe_files_in_the_way,
+    plan::ServedRevision,
     start::start_commands,
     warnings::{dropped_members, warnings},
 };

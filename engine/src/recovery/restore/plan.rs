@@ -26,12 +26,11 @@ pub struct Options {
     pub target: Target,
     /// Which parts of the input are restored.
     pub contents: Contents,
-    /// How much to raise the revision. With 0, the default, Kubernetes data and an earlier revision
-    /// are bumped automatically, unless [`Contents::keep_revision`] is set. An automatic bump also
-    /// changes the cluster id.
+    /// How much to raise the revision. With 0, the default, the bump is chosen automatically,
+    /// unless [`Contents::keep_revision`] is set. An automatic bump also changes the cluster id.
     pub bump_revision: u64,
-    /// Whether to mark the raised revision as compacted. The restore then writes only the newest
-    /// record of each live key.
+    /// Whether to fail if the revision is not raised. A raised revision is always marked as
+    /// compacted, and the restore then writes only the newest record of each live key.
     pub mark_compacted: bool,
     /// Owner of all created files and directories, and of an empty target that exists. `None` for
     /// the user of this process; if that is root, for the owner of such a target.
@@ -183,6 +182,15 @@ pub struct Plan {
     pub(crate) derives_id: bool,
     /// Whether the bump was chosen because the caller passed none.
     pub(crate) is_bump_automatic: bool,
+    /// Set if a backup or a data dir shows a revision that the usual bump would not exceed.
+    pub(crate) served: Option<ServedRevision>,
+}
+
+/// A revision that clients may have seen, and the backup or data dir that has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServedRevision {
+    pub revision: i64,
+    pub path: PathBuf,
 }
 
 /// A member that gets a data dir.
@@ -204,8 +212,8 @@ impl Plan {
     /// If the options contradict each other or do not describe a valid cluster, or if a target
     /// already exists.
     pub fn new(options: &Options) -> Result<Self, Error> {
-        if (options.bump_revision > 0) != options.mark_compacted {
-            return Err(Error::BumpWithoutMark);
+        if options.mark_compacted && options.bump_revision == 0 && options.contents.keep_revision {
+            return Err(Error::MarkWithoutBump);
         }
 
         let PlacedCluster { cluster, members, layout } = match &options.target {
@@ -240,6 +248,7 @@ impl Plan {
             token: options.initial_cluster_token.clone(),
             derives_id: options.initial_cluster_token.is_empty(),
             is_bump_automatic: false,
+            served: None,
         })
     }
 

@@ -3,7 +3,7 @@
 use std::{fs::File, path::PathBuf, sync::OnceLock};
 
 use super::{
-    Error, LaterHistory, Plan,
+    Error, Plan,
     db::{self, EditedDb, NewDb},
     place::PathInUnit,
     raft,
@@ -81,7 +81,7 @@ impl<'a> Prepared<'a> {
     /// say what to do with them, or the input cannot be edited.
     pub fn new(plan: &Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let store = Store::new(*db);
-        let mut plan = plan.with_automatic_bump(&store, LaterHistory::default())?;
+        let mut plan = plan.with_automatic_bump(&store, 0)?;
         if plan.derives_id {
             let status = status_hash(db, progress).map_err(mvcc::Error::from)?;
             plan = plan.with_derived_ids(&store, status)?;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{Outcome, Plan, kubernetes::is_kubernetes_store};
+use super::{Outcome, Plan};
 use crate::{
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::ClusterId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
-    keyspace::mvcc::LeaseOrphans,
+    keyspace::mvcc::{LeaseOrphans, bump_past},
     keyspace::schema::{
         MetaRecords, Store, auth, bucket, members,
         meta::{self, Downgrade},
@@ -34,12 +34,7 @@ pub(crate) fn warnings(
     let (mut meta, _) = MetaRecords::read(store)?;
     let mut findings = Vec::new();
 
-    let revision_drop = check_revision_drop(plan, outcome, highest_old_revision);
-    if revision_drop.is_none() && plan.bump_revision == 0 && is_kubernetes_store(store)? {
-        let message = "the revision of this Kubernetes data is not bumped, as requested: restart all API servers, controllers and kubelets, or they will miss changes";
-        findings.push(Finding::warning(Code::RevisionLower, Place::File, message));
-    }
-    findings.extend(revision_drop);
+    findings.extend(check_revision(plan, outcome, highest_old_revision));
 
     const EMPTY_STORE_REVISION: i64 = 1;
     if outcome.source_revision <= EMPTY_STORE_REVISION {
@@ -104,25 +99,30 @@ pub(crate) fn dropped_members(plan: &Plan, old: &NewMembership) -> Option<(Findi
     Some((Finding::warning(Code::MembersDropped, Place::File, message), old.initial_cluster()))
 }
 
-/// Warns if the revision becomes lower, because clients then treat the store as corrupt.
-fn check_revision_drop(
-    plan: &Plan,
-    outcome: &Outcome,
-    highest_old_revision: i64,
-) -> Option<Finding> {
+/// Warns if clients may have seen the revisions that the new cluster is going to use.
+fn check_revision(plan: &Plan, outcome: &Outcome, highest_old_revision: i64) -> Option<Finding> {
+    const CLIENTS: &str =
+        "restart all clients that saw a higher revision (API servers, controllers, watches)";
+
     let Outcome { revision: new_revision, source_revision, .. } = *outcome;
-    let old_revision = highest_old_revision.max(source_revision);
-    if new_revision >= old_revision {
-        return None;
+    let mut old_revision = highest_old_revision.max(source_revision);
+    let qualifier = if highest_old_revision > source_revision { "up to " } else { "" };
+    let mut origin = format!("{qualifier}{old_revision}");
+    if let Some(served) = plan.served.as_ref().filter(|served| served.revision > old_revision) {
+        old_revision = served.revision;
+        origin = format!("{old_revision} in {}", served.path.display());
     }
 
-    let is_upper_bound = highest_old_revision > source_revision;
-    let qualifier = if is_upper_bound { "up to " } else { "" };
-    let needed_bump =
-        old_revision.abs_diff(new_revision).saturating_add(plan.bump_revision).saturating_add(1);
-    let message = format!(
-        "the revision goes backwards from {qualifier}{old_revision} to {new_revision}: restart all clients that saw a higher revision (API servers, controllers, watches), or raise the revision by {needed_bump} and mark it as compacted"
-    );
+    let message = if new_revision < old_revision {
+        let needed_bump = bump_past(old_revision.abs_diff(new_revision) + plan.bump_revision);
+        format!(
+            "the revision goes backwards from {origin} to {new_revision}: {CLIENTS}, or raise the revision by {needed_bump}"
+        )
+    } else if plan.bump_revision == 0 {
+        format!("the revision is not bumped, as requested: {CLIENTS}, or they will miss changes")
+    } else {
+        return None;
+    };
     Some(Finding::warning(Code::RevisionLower, Place::File, message))
 }
 
@@ -188,7 +188,9 @@ fn check_alarms(store: &Store<'_>, findings: &mut Vec<Finding>) -> Result<(), bo
     for alarm in small::alarms(store)?.records {
         // These are etcd's names, which an administrator will search for.
         let (name, effect) = match alarm.alarm() {
-            AlarmType::Nospace => ("NOSPACE", "refuses puts and lease grants"),
+            AlarmType::Nospace => {
+                ("NOSPACE", "refuses puts and lease grants until you run `etcdctl alarm disarm`")
+            }
             AlarmType::Corrupt => ("CORRUPT", "refuses every request"),
             AlarmType::None => continue,
         };
@@ -205,18 +207,21 @@ fn check_alarms(store: &Store<'_>, findings: &mut Vec<Finding>) -> Result<(), bo
     Ok(())
 }
 
-/// Notes that the restored leases start again with their full time to live.
+/// Notes that the restored leases start again.
 fn check_leases(
     store: &Store<'_>,
     outcome: &Outcome,
     findings: &mut Vec<Finding>,
 ) -> Result<(), bolt::Error> {
-    let source_leases = small::leases(store)?.records.len() as u64;
+    let source_leases = small::leases(store)?.records;
+    let has_checkpoint = source_leases.iter().any(|lease| lease.remaining_ttl > 0);
+    let source_leases = source_leases.len() as u64;
     let leases = source_leases.saturating_sub(outcome.cut.leases_dropped);
     if leases > 0 {
         let message = format!(
-            "{} a full TTL again when the member starts",
-            counted(leases, "lease gets", "leases get")
+            "{} a full TTL again when the member starts{}",
+            counted(leases, "lease gets", "leases get"),
+            if has_checkpoint { ", or the time that was left at the last checkpoint" } else { "" }
         );
         findings.push(Finding::note(
             Code::Leases,
@@ -227,7 +232,7 @@ fn check_leases(
     Ok(())
 }
 
-/// Warns if the source has authentication enabled, whether the restore keeps it or turns it off.
+/// Notes that authentication stays enabled, or warns that the restore turns it off.
 fn check_auth(
     store: &Store<'_>,
     plan: &Plan,
@@ -251,7 +256,7 @@ fn check_auth(
         "authentication is enabled, so clients must log in with their existing credentials. The users are: {}",
         names.join(", ")
     );
-    findings.push(Finding::warning(
+    findings.push(Finding::note(
         Code::AuthEnabled,
         Place::Record { bucket: bucket::AUTH, key: Vec::new() },
         message,

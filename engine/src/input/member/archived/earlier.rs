@@ -3,7 +3,10 @@
 //! A cluster that has lost its data and started empty begins a new timeline too. The newest point
 //! in time is then not the one that anybody wants, and only the keys show that.
 
-use super::{ReplayGoal, ReplayStart, choose::ReplayedSnapshot, findings::warning};
+use super::{
+    ReplayGoal, ReplayStart, choose::ReplayedSnapshot, findings::warning,
+    runs::is_followed_by_restore,
+};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
@@ -19,18 +22,18 @@ const MAX_COMPARED_TIMELINES: usize = 3;
 struct TimelineComparison {
     /// A phrase that follows "Timeline N".
     description: String,
-    /// Whether the selected state is known to have all its keys.
-    is_included_in_selected: bool,
+    /// Whether somebody has given it up, or the selected state is known to have all its keys.
+    is_harmless: bool,
 }
 
 impl TimelineComparison {
     fn unverified(description: String) -> Self {
-        Self { description, is_included_in_selected: false }
+        Self { description, is_harmless: false }
     }
 }
 
-/// Returns a finding for each timeline before the selected one, the newest first. It is a note if
-/// the selected state has all keys of that timeline, and otherwise a warning.
+/// Returns a finding for each timeline before the selected one, the newest first. It is a note if a
+/// restore ended that timeline or the selected state has all its keys, and otherwise a warning.
 pub(super) fn describe_earlier_timelines(
     selected: &ReplayedSnapshot,
     archiver_runs: &[WalArchiverRun],
@@ -54,6 +57,10 @@ pub(super) fn describe_earlier_timelines(
             .rev()
             .find_map(|run| ReplayStart::list_for_run(run, options).ok()?.pop());
         let comparison = match &last_base {
+            _ if is_followed_by_restore(timeline, archiver_runs, options) => TimelineComparison {
+                description: "ended with a restore".to_owned(),
+                is_harmless: true,
+            },
             Some(start) if findings.len() < MAX_COMPARED_TIMELINES => {
                 compare_end_of_timeline(start, &selected.opened, options, progress).unwrap_or_else(
                     |error| {
@@ -76,7 +83,7 @@ pub(super) fn describe_earlier_timelines(
             comparison.description,
             how_to_select_run(run_to_read, options)
         );
-        findings.push(if comparison.is_included_in_selected {
+        findings.push(if comparison.is_harmless {
             Finding::note(Code::ArchiveHistory, Place::File, message)
         } else {
             warning(Code::ArchiveHistory, message)
@@ -86,7 +93,7 @@ pub(super) fn describe_earlier_timelines(
 }
 
 /// Returns a phrase that tells the user how to open `run`.
-fn how_to_select_run(run: &WalArchiverRun, options: &Options) -> String {
+pub(super) fn how_to_select_run(run: &WalArchiverRun, options: &Options) -> String {
     let is_in_tar_or_zip =
         run.path.parent().is_some_and(|dir| options.unpacking.cached_series(dir).is_some());
     if is_in_tar_or_zip {
@@ -119,10 +126,7 @@ fn compare_end_of_timeline(
         position.includes_all_commits_before,
         keys.missing
     );
-    Ok(TimelineComparison {
-        description,
-        is_included_in_selected: keys.missing == 0 && !is_damaged,
-    })
+    Ok(TimelineComparison { description, is_harmless: keys.missing == 0 && !is_damaged })
 }
 
 struct KeyCounts {

@@ -2,7 +2,10 @@
 //!
 //! Only one stretch of the log is in memory at a time.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use prost::Message as _;
 
@@ -10,12 +13,14 @@ use super::{
     ArchivePosition, ReplayGoal, ReplayStart, WantedChanges,
     changes::{KeyFilter, MergedKeyHistory},
     choose::ReplayedSnapshot,
+    earlier::how_to_select_run,
     findings::warning,
     position::TimedRevisions,
+    runs::{first_base_facts, is_followed_by_restore},
 };
 use crate::{
     base::{
-        finding::{Code, Finding},
+        finding::{Code, Finding, Place},
         progress::Progress,
     },
     formats::bolt::{
@@ -49,13 +54,16 @@ pub(super) fn merge_key_history(
         find_needed_bases(&last_start, archiver_runs, changes, options)?;
     let first_start = starts.first().unwrap_or(&last_start);
 
-    let has_earlier_timeline = archiver_runs
-        .iter()
-        .any(|run| run.timeline_number < last_start.archiver_run.timeline_number);
+    let first_timeline = first_start.archiver_run.timeline_number;
+    let omitted_run = archiver_runs.iter().rfind(|run| run.timeline_number < first_timeline);
     let covers_requested_period = has_earlier_base && changes.since.is_some();
-    if has_earlier_timeline && !covers_requested_period {
-        let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
-        remarks.push(warning(Code::ArchiveGap, message.to_owned()));
+    if let Some(run) = omitted_run.filter(|_| !covers_requested_period) {
+        let message = format!(
+            "the changes in timeline {} are omitted, because the cluster has used its revisions again. To list them, {}",
+            run.timeline_number,
+            how_to_select_run(run, options)
+        );
+        remarks.push(warning(Code::ArchiveGap, message));
     }
 
     let run_dir = &last_start.archiver_run.path;
@@ -109,8 +117,24 @@ struct NeededBases {
     has_earlier_base: bool,
 }
 
-/// Lists the bases of the timeline up to `last_start`, beginning with the nearest one before the
-/// wanted `changes`, or else with the oldest.
+/// Returns the first timeline whose changes can be listed together with those of `timeline`. A
+/// restore with a bump must lie between each two of them, so that no revision is used twice.
+fn first_joinable_timeline(mut timeline: u64, runs: &[WalArchiverRun], options: &Options) -> u64 {
+    while let Some(earlier) = runs.iter().rfind(|run| run.timeline_number < timeline) {
+        let mut own_runs = runs.iter().filter(|run| run.timeline_number == timeline);
+        let start = own_runs.find_map(|run| first_base_facts(run, options)?.min_start_revision());
+        let is_bumped =
+            earlier.highest_revision(&options.unpacking).is_ok_and(|it| Some(it) < start);
+        if !is_bumped || !is_followed_by_restore(earlier.timeline_number, runs, options) {
+            break;
+        }
+        timeline = earlier.timeline_number;
+    }
+    timeline
+}
+
+/// Lists the bases up to `last_start`, beginning with the nearest one before the wanted `changes`,
+/// or else with the oldest.
 fn find_needed_bases(
     last_start: &ReplayStart,
     archiver_runs: &[WalArchiverRun],
@@ -119,14 +143,17 @@ fn find_needed_bases(
 ) -> Result<NeededBases, Error> {
     let last_run = &last_start.archiver_run;
     let clock_jumps_of_whole_archive = &last_start.archiver_clock_jumps;
-    let timeline_runs =
-        archiver_runs.iter().filter(|run| run.timeline_number == last_run.timeline_number);
+    let first_timeline = first_joinable_timeline(last_run.timeline_number, archiver_runs, options);
+    let timelines = first_timeline..=last_run.timeline_number;
+    let timeline_runs = archiver_runs.iter().filter(|run| timelines.contains(&run.timeline_number));
     let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
 
     let mut starts = Vec::new();
     for run in earlier_runs.chain([last_run]) {
         for start in ReplayStart::list_for_run(run, options)? {
-            if start.base_snapshot.index < last_start.base_snapshot.index {
+            if run.timeline_number < last_run.timeline_number
+                || start.base_snapshot.index < last_start.base_snapshot.index
+            {
                 starts.push(ReplayStart {
                     archiver_clock_jumps: Arc::clone(clock_jumps_of_whole_archive),
                     ..start
@@ -202,8 +229,9 @@ struct KeyHistoryWriter<'j> {
     /// measured their times, but their values may contain timestamps.
     keep_all_keys_until: i64,
     last_written_revision: i64,
-    /// The wanted keys whose last written record is not a tombstone.
-    live_keys: BTreeSet<Vec<u8>>,
+    /// The wanted keys whose last written record is not a tombstone, with the revision of its put.
+    live_keys: BTreeMap<Vec<u8>, i64>,
+    last_written_timeline: Option<u64>,
     /// The compacted revision of the first state, once that has been written.
     first_compact_revision: Option<i64>,
     revision_times: Vec<TimedRevisions>,
@@ -221,7 +249,8 @@ impl<'j> KeyHistoryWriter<'j> {
             key_filter,
             keep_all_keys_until: 0,
             last_written_revision: 0,
-            live_keys: BTreeSet::new(),
+            live_keys: BTreeMap::new(),
+            last_written_timeline: None,
             first_compact_revision: None,
             revision_times: Vec::new(),
             remarks,
@@ -238,8 +267,11 @@ impl<'j> KeyHistoryWriter<'j> {
         put: &mut PutRecord<'_>,
     ) -> Result<(), Error> {
         for (start, next) in starts.iter().zip(starts.iter().skip(1)) {
-            let up_to_next_base =
-                ReplayGoal { index: Some(next.base_snapshot.index), point_in_time: None };
+            // Each timeline counts its raft entries from 1.
+            let is_same_timeline =
+                start.archiver_run.timeline_number == next.archiver_run.timeline_number;
+            let index = is_same_timeline.then_some(next.base_snapshot.index);
+            let up_to_next_base = ReplayGoal { index, point_in_time: None };
             let damage = match start.replay(up_to_next_base, options, self.progress) {
                 Ok((state, position)) => {
                     self.append_new_records(start, &state, &position, put)?;
@@ -277,20 +309,42 @@ impl<'j> KeyHistoryWriter<'j> {
         } else if has_compaction_left_gap {
             deleted_in_gap.keys_without_tombstone =
                 self.live_keys_deleted_by(compact_revision, &keyspace).map_err(replay_error)?;
+        }
+        let timeline = start.archiver_run.timeline_number;
+        let follows_restore =
+            self.last_written_timeline.replace(timeline).is_some_and(|it| it != timeline);
+        let min_start = position.revision.saturating_sub_unsigned(position.index);
+        let bumped_to = match follows_restore {
+            true => keyspace.bump_since(min_start).map_err(replay_error)?,
+            false => None,
+        };
+        if !is_first_state && has_compaction_left_gap && bumped_to != Some(compact_revision) {
             self.warn_of_gap_until(compact_revision);
         }
+        let mut restored_versions = BTreeMap::new();
 
         for item in keyspace.bucket().into_iter().flat_map(|bucket| bucket.items()) {
             self.progress.go_on()?;
             let item = item?;
             let Record { key: RecordKey { revision, tombstone }, kv } =
                 Record::decode(&item).map_err(replay_error)?;
+            let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
             let is_already_written = revision.main <= self.last_written_revision;
             if is_already_written {
+                if bumped_to.is_some() && is_wanted_key && is_readable_by_clients(kv.key) {
+                    let is_brought_back =
+                        !tombstone && self.live_keys.get(kv.key) != Some(&revision.main);
+                    restored_versions.insert(kv.key, is_brought_back.then_some(item.value));
+                }
                 continue;
             }
-
-            let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
+            if Some(revision.main) == bumped_to {
+                put(item.key, item.value)?;
+                deleted_in_gap.note_surviving_record(RecordKey { revision, tombstone }, kv.key);
+                let records = Vec::from_iter(restored_versions.values().flatten().copied());
+                self.write_restore(revision, &records, &mut deleted_in_gap, put)?;
+                continue;
+            }
             let is_after_compaction = revision.main > compact_revision;
             let is_exempt_from_key_filter =
                 is_after_compaction && revision.main <= self.keep_all_keys_until;
@@ -309,7 +363,7 @@ impl<'j> KeyHistoryWriter<'j> {
             if tombstone {
                 self.live_keys.remove(kv.key);
             } else if is_wanted_key {
-                self.track_live_key(kv.key);
+                self.track_live_key(kv.key, revision.main);
             }
         }
         self.write_missing_tombstones(&mut deleted_in_gap, put)?;
@@ -331,14 +385,44 @@ impl<'j> KeyHistoryWriter<'j> {
 
         let is_deleted = |key: &&Vec<u8>| surviving_keys.binary_search(&key.as_slice()).is_err();
         let mut deleted_keys = BTreeSet::new();
-        deleted_keys.extend(self.live_keys.iter().filter(is_deleted).cloned());
+        deleted_keys.extend(self.live_keys.keys().filter(is_deleted).cloned());
         Ok(deleted_keys)
     }
 
-    fn track_live_key(&mut self, key: &[u8]) {
-        if is_readable_by_clients(key) && !self.live_keys.contains(key) {
-            self.live_keys.insert(key.to_vec());
+    fn track_live_key(&mut self, key: &[u8], revision: i64) {
+        match self.live_keys.get_mut(key) {
+            Some(last_put) => *last_put = revision,
+            None if is_readable_by_clients(key) => {
+                _ = self.live_keys.insert(key.to_vec(), revision)
+            }
+            None => {}
         }
+    }
+
+    /// Writes the `records` that a restore has brought back, as puts at the revision of its `bump`.
+    /// The keys that it removed get their tombstones with the other `deletions`.
+    fn write_restore(
+        &mut self,
+        bump: Revision,
+        records: &[&[u8]],
+        deletions: &mut DeletionsInGap,
+        put: &mut PutRecord<'_>,
+    ) -> Result<(), WriteError> {
+        let message = format!(
+            "the cluster was restored after revision {}. What the restore undid is shown as changes at revision {}",
+            self.last_written_revision, bump.main
+        );
+        self.remarks.push(Finding::note(Code::ArchiveHistory, Place::File, message));
+
+        let decoded = records.iter().filter_map(|record| KeyValue::decode(*record).ok());
+        for (sub, record) in (bump.sub + 1..).zip(decoded) {
+            let key = RecordKey { revision: Revision { sub, ..bump }, tombstone: false };
+            // The next restore is compared with the revision that the cluster has for this key.
+            self.track_live_key(&record.key, record.mod_revision);
+            deletions.note_surviving_record(key, &record.key);
+            put(&key.encode(), &KeyValue { mod_revision: bump.main, ..record }.encode_to_vec())?;
+        }
+        Ok(())
     }
 
     fn warn_of_gap_until(&mut self, revision: i64) {

@@ -32,18 +32,8 @@ impl Opened {
         options: &Options,
     ) -> bool {
         let Some(opened_run) = self.opened_archiver_run() else { return false };
-        let opened_timeline = opened_run.timeline_number;
-        let earlier_timeline = earlier_run.timeline_number;
-        let runs_up_to_opened =
-            self.archiver_runs().iter().filter(|run| run.timeline_number <= opened_timeline);
-        let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
-            runs_up_to_opened.partition(|run| run.timeline_number <= earlier_timeline);
-
-        let first_base_of = |run| first_base_facts(run, options);
-        let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
-        let first_base_of_next_timeline = later_runs.into_iter().find_map(first_base_of);
-        first_base_of_next_timeline
-            .is_some_and(|base| base.shows_restore_since(&Vec::from_iter(&earlier_bases)))
+        earlier_run.timeline_number < opened_run.timeline_number
+            && is_followed_by_restore(earlier_run.timeline_number, self.archiver_runs(), options)
     }
 
     /// Whether the opened timeline follows another one although no restore began it, as when a
@@ -68,8 +58,30 @@ impl Opened {
     }
 }
 
+/// Whether a restore began the timeline that follows `timeline` among the `runs` of an archive.
+pub(super) fn is_followed_by_restore(
+    timeline: u64,
+    runs: &[WalArchiverRun],
+    options: &Options,
+) -> bool {
+    let first_base_of = |run| first_base_facts(run, options);
+    let mut later_runs = runs.iter().filter(|run| run.timeline_number > timeline);
+    let Some(next) = later_runs.find_map(first_base_of) else { return false };
+    let earlier_runs = runs.iter().filter(|run| run.timeline_number <= timeline);
+    let earlier_bases = Vec::from_iter(earlier_runs.filter_map(first_base_of));
+
+    // A second restore of one backup begins at the same revision again. A machine that was set back
+    // seems to begin lower, because each start of etcd adds entries without a revision.
+    let own_first_base =
+        runs.iter().filter(|run| run.timeline_number == timeline).find_map(first_base_of);
+    let repeats_restore = next.shows_restore_since(&[])
+        && own_first_base
+            .is_some_and(|first| first.min_start_revision() <= next.min_start_revision());
+    repeats_restore || next.shows_restore_since(&Vec::from_iter(&earlier_bases))
+}
+
 /// Describes the first base of `run` by its name, without opening it.
-fn first_base_facts(run: &WalArchiverRun, options: &Options) -> Option<BackupFacts> {
+pub(super) fn first_base_facts(run: &WalArchiverRun, options: &Options) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
     let base = contents.base_snapshots.first()?;
     Some(BackupFacts {

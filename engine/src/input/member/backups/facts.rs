@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use super::RecordSample;
 use crate::{
     base::ids::{ClusterId, MemberId},
     base::progress::{Progress, Silent},
@@ -51,6 +52,14 @@ pub(crate) struct BackupFacts {
     pub wal_owner: Option<MemberId>,
     /// The members of its cluster, or none if they are unknown.
     pub members: BTreeSet<MemberId>,
+    /// Their peer URLs, if its db has been read.
+    pub peer_urls: BTreeSet<String>,
+    /// The status hash of its db, and the number of key-value pairs in all buckets.
+    pub status: Option<(u32, u64)>,
+    /// The revision at which its timeline began, if its db has been read and shows a bump.
+    pub bumped_to: Option<i64>,
+    /// `None` unless its db has been read.
+    pub oldest_records: Option<RecordSample>,
 }
 
 impl BackupFacts {
@@ -74,23 +83,37 @@ impl BackupFacts {
     /// Describes the file `entry` as far as that costs little: by its manifest, by its name, or
     /// else by its db if that is small or mapped.
     pub fn from_file(entry: &Entry, options: &Options) -> Self {
-        let mut facts = Self::from_name(&entry.path);
-        facts.bytes = entry.bytes.unwrap_or_default();
-        if let Some(modified) = entry.modified {
-            facts.time = Some(Self::likely_time(&entry.path, modified));
-        }
-
-        let container = facts.open_compressed_snapshot(options);
-        if let Some(manifest) = container.as_ref().and_then(Container::manifest) {
-            facts.add_manifest(&manifest.facts);
-        } else if facts.revision.is_none() && facts.is_cheap_to_open(options) {
+        let bytes = entry.bytes.unwrap_or_default();
+        let mut facts = Self::from_manifest(&entry.path, bytes, entry.modified, options);
+        if facts.needs_and_allows_reading(options) {
             facts.read_db(options, &Silent);
         }
         facts
     }
 
-    fn is_cheap_to_open(&self, options: &Options) -> bool {
-        self.bytes <= MAX_BYTES_TO_UNPACK || Self::can_be_mapped(&self.path, options)
+    /// Describes a file by its manifest, or else by its name and its time.
+    pub fn from_manifest(
+        path: &Path,
+        bytes: u64,
+        modified: Option<Time>,
+        options: &Options,
+    ) -> Self {
+        let mut facts = Self { bytes, ..Self::from_name(path) };
+        if let Some(modified) = modified {
+            facts.time = Some(Self::likely_time(path, modified));
+        }
+
+        let container = facts.open_compressed_snapshot(options);
+        if let Some(manifest) = container.as_ref().and_then(Container::manifest) {
+            facts.add_manifest(&manifest.facts);
+        }
+        facts
+    }
+
+    /// Whether only its db shows its revision, and is cheap to open.
+    pub fn needs_and_allows_reading(&self, options: &Options) -> bool {
+        self.revision.is_none()
+            && (self.bytes <= MAX_BYTES_TO_UNPACK || Self::can_be_mapped(&self.path, options))
     }
 
     /// Whether the file at `path` is a plain local db, which opens at once however large it is.
@@ -129,20 +152,27 @@ impl BackupFacts {
         self.index = manifest.consistent_index;
         self.cluster = manifest.cluster_id.or(self.cluster);
         self.sender = manifest.member_id;
+        self.status = Some((manifest.hash, manifest.entries));
         self.members = manifest.members.iter().copied().collect::<BTreeSet<_>>();
     }
 
-    /// Takes over the revision, the consistent index and the members from the backup's `db`. An
-    /// error changes nothing.
+    /// Takes over what the small buckets and a few records of the backup's `db` show. An error
+    /// changes nothing.
     pub fn add_db(&mut self, db: Db<'_>) -> Result<(), mvcc::Error> {
         let store = Store::new(db);
-        let revision = KeySpace::open(&store)?.current_revision();
+        let keys = KeySpace::open(&store)?;
         let (meta, _) = MetaRecords::read(&store)?;
 
-        self.members =
-            members(&store)?.records.iter().map(|member| member.id).collect::<BTreeSet<_>>();
-        self.revision = Some(revision);
+        let members = members(&store)?.records;
+        self.members = members.iter().map(|member| member.id).collect::<BTreeSet<_>>();
+        self.peer_urls = members.into_iter().flat_map(|member| member.peer_urls).collect();
+        self.revision = Some(keys.current_revision());
         self.index = meta.consistent_index;
+
+        // A damaged record does not make the other facts wrong.
+        let min_start = self.min_start_revision().filter(|revision| *revision > 1);
+        self.bumped_to = min_start.and_then(|revision| keys.bump_since(revision).ok()?);
+        self.oldest_records = RecordSample::of(&keys).ok();
         Ok(())
     }
 

@@ -6,10 +6,12 @@
 
 mod facts;
 mod order;
+mod sample;
 mod series;
 
 pub(crate) use facts::BackupFacts;
 pub(crate) use order::{BackupOrder, is_clearly_later};
+pub(crate) use sample::{RecordOverlap, RecordSample};
 #[cfg(feature = "search")]
 pub(crate) use series::may_share_members;
 pub(crate) use series::{SeriesGrouping, group_into_series, set_times_from_paths};

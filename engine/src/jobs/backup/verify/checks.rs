@@ -275,7 +275,10 @@ pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verifi
     check_marks(input, verification);
 
     // Whatever has no check of its own still counts. Other damage may explain an invalid meta page.
-    let lost_commit = input.lost_commit().filter(|_| verification.is_sound());
+    // Both meta pages of a snapshot describe one tree, so the warning about an invalid one is enough.
+    let has_warned =
+        input.is_snapshot() && verification.findings.iter().any(|it| it.code == Code::TornMeta);
+    let lost_commit = input.lost_commit().filter(|_| verification.is_sound() && !has_warned);
     let is_unreported = |finding: &&Finding| {
         let repeats =
             |it: &Finding| it.code == finding.code && !Integrity::of_files([it]).is_intact();

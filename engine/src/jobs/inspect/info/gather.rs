@@ -7,6 +7,7 @@ use crate::{
     error::{Error, ErrorKind},
     input::clock::{Bounds, Clock, Processes},
     input::member::{DbOnDisk, DbState, Options},
+    input::timelines::Restore,
     jobs::{Input, reading::wal_findings::unapplied_wal_finding},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
     keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
@@ -140,6 +141,7 @@ fn info_without_db(input: &Input, reading: &Options) -> Info {
         total_key: 0,
         last_write: Bounds::default(),
         starts: Vec::new(),
+        restored: None,
         buckets: Vec::new(),
         members: 0,
         leases: 0,
@@ -208,13 +210,14 @@ fn count_keys(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads the time of the last write and the server starts, but only if the pages are intact.
+/// Reads the time of the last write, the server starts and the restore, but only if the pages are intact.
 fn read_times(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     if db.has_intact_pages {
         let clock = Clock::read(db.input, db.progress)?;
         info.findings.extend_from_slice(clock.findings());
         info.last_write = clock.written(info.revision);
         info.starts = clock.starts().to_vec();
+        info.restored = Restore::of(db.input)?;
     }
     Ok(())
 }

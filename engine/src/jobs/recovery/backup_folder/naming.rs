@@ -16,6 +16,7 @@ use crate::{
     input::member::Options,
     input::shelf::Suspect,
     jobs::verify::{self, verify},
+    jobs::{ask, recovery::restore::corrupt_alarm},
     recovery::ledger::{UnchosenBackupFile, WhyNotChosen},
 };
 
@@ -157,6 +158,11 @@ impl BackupFolder {
                 None
             }
             Ok(verified) if verified.answer.has(Code::Redacted) => None,
+            Ok(verified)
+                if verified.answer.has(Code::Alarm) && self.has_corrupt_alarm(path, progress) =>
+            {
+                None
+            }
             Ok(verified) if verified.answer.has_intact_data() => {
                 Some(format!("the newest intact one is {shown}"))
             }
@@ -169,6 +175,12 @@ impl BackupFolder {
             )),
             _ => None,
         }
+    }
+
+    fn has_corrupt_alarm(&self, path: &Path, progress: &dyn Progress) -> bool {
+        let reading = self.options.file_access_only().accepting_loss();
+        let asked = ask(path, &reading, progress, |input| Ok(corrupt_alarm(input).is_some()));
+        asked.is_ok_and(|asked| asked.answer)
     }
 
     /// The paths that may have writes which the chosen backup lacks, newest first. Those are all

@@ -1,20 +1,17 @@
 //! Reads a node's cluster, its revision and the other voters from its files. This also works while
 //! etcd writes, and if the db is damaged.
 
-use std::{
-    collections::BTreeSet,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, path::Path};
 
 use serde::{Deserialize, Serialize};
 
 use super::{Node, settings::DEFAULT_PEER_URL, unasked::is_routine};
 use crate::{
     base::ids::{ClusterId, MemberId},
-    base::{limits::Limits, progress::Progress, source::Source},
+    base::progress::Progress,
     error::{Error, ErrorKind},
     input::datadir::{self, MemberFiles},
+    input::member,
     input::member::Options,
     jobs::{
         Input, KeyName, ask_about_few,
@@ -25,7 +22,6 @@ use crate::{
         log::{Revisions, scan},
     },
     keyspace::schema::{Store, members::Member},
-    keyspace::snapshot::Image,
     recovery::diagnose::{MissingPermission, ServerUser},
 };
 
@@ -272,27 +268,13 @@ pub(super) fn query_member<T>(
         .map(|asked| asked.answer)
 }
 
-/// Runs `query` on the db at `path`, without its WAL. etcd may be writing to the db, so the query
-/// is repeated if the file has changed meanwhile. Returns `None` if it fails, or if no attempt is
-/// undisturbed.
+/// Like [`member::query_db`], with the error type of the jobs.
 pub(super) fn query_db<T>(
     path: &Path,
     reading: &Options,
     query: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Option<T> {
-    const ATTEMPTS: usize = 10;
-    // A slow query never fits between two commits, so there is no point in repeating it.
-    const RETRY_PERIOD: Duration = Duration::from_secs(2);
-
-    let deadline = Instant::now() + RETRY_PERIOD;
-    let attempts =
-        (0..ATTEMPTS).take_while(|attempt| *attempt == 0 || Instant::now() < deadline).map(|_| {
-            let source = Source::open(path, reading.access).ok()?;
-            let db = Image::of_member(source.bytes()).db(Limits::default()).ok();
-            let answer = db.and_then(|db| query(&Store::new(db)).ok());
-            source.check().ok().map(|()| answer)
-        });
-    attempts.flatten().next()?
+    member::query_db(path, reading, query)
 }
 
 /// Returns the revision of the plain db or snapshot `db`, without its WAL, or `None` if it cannot

@@ -5,7 +5,8 @@ use std::{
     fs,
     io::Read as _,
     path::{Path, PathBuf},
-    time::SystemTime,
+    thread,
+    time::{Duration, SystemTime},
 };
 
 use super::{GoingBack, Mark, Node, Objects, Versions, Voter};
@@ -28,7 +29,7 @@ use crate::{
             restore_nodes::refused,
         },
     },
-    keyspace::mvcc::{REVISION_BUMP_UNIT, bump_past},
+    keyspace::mvcc::{REVISION_BUMP_UNIT, ROUND_BUMP_UNIT, bump_past},
     keyspace::schema::{MetaRecords, Store, servers::Server},
     recovery::restore::Target,
     recovery::start_command::fits_quota,
@@ -39,10 +40,12 @@ use crate::{
 #[non_exhaustive]
 pub struct Order {
     /// The options of the restore. The node overrides the members, the directories and the token,
-    /// and treats the revision bump as a minimum.
+    /// and treats the revision bump as a minimum. A bump also turns the use of the clock off.
     pub restore: restore::Options,
     /// The revision of the node's present data, or `None` if that is lost.
     pub revision: Option<i64>,
+    /// Whether the node has been the only voter, so that no other node can have served a revision.
+    pub is_only_voter: bool,
     /// The highest revision that the node is known to have had before.
     pub earlier_revision: i64,
     /// Whether the user has chosen an earlier state, or a part of one. The next data is then
@@ -106,12 +109,14 @@ impl Node {
         // Standard input can be read only once. A packed input may need room for a copy beside the
         // db.
         let max_db_bytes = plain_db_size(path).or((path == Path::new("-")).then_some(0));
-        let restored = self.stage(
+        let mut corrupt_alarm = None;
+        let mut restored = self.stage(
             order,
             max_db_bytes.unwrap_or(self.quota_bytes.saturating_mul(2)),
             |options| {
                 restore::restore_with_adjusted_plan(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
+                    corrupt_alarm = restore::corrupt_alarm(input);
                     summary = self.summarise(input, plan.contents.revision, order, progress);
                     if order.goes_back {
                         plan.cluster.id = self.restored_id(order, progress);
@@ -135,6 +140,12 @@ impl Node {
                 })
             },
         )?;
+        // The new cluster never has an alarm, but the reason for this one may be in its data.
+        if let Some(alarm) = corrupt_alarm.filter(|_| !order.restore.plan.contents.clear_alarms) {
+            restored.findings.push(alarm.clone());
+            restored.state.count([alarm]);
+            restored.is_suspect = true;
+        }
         Ok(Staged::new(restored, bump, Voter::from_members(voters), summary?))
     }
 
@@ -226,9 +237,13 @@ impl Node {
         if own.is_some_and(|own| own.last_index.is_some() && own.counts) {
             order.revision = order.revision.max(Some(recovery.revision));
         }
+        // The data of every voter shows what the cluster has served.
+        order.is_only_voter |= found.answer.quorum.as_ref().is_some_and(|it| it.here >= it.voters);
+        // A larger bump than usual allows for an input whose revision is unknown.
+        let min_bump = Some(recovery.bump_revision).filter(|bump| *bump > REVISION_BUMP_UNIT);
         let bump = order
             .bump(recovery.revision, recovery.highest_revision, now())
-            .max(recovery.bump_revision);
+            .max(min_bump.unwrap_or_default());
         (order.restore.plan.bump_revision, order.restore.plan.contents.compact) = (bump, true);
         order.restore.reading = found.reading.clone();
 
@@ -332,8 +347,7 @@ impl Node {
             data_dir: if options.dry_run { self.aside_dir() } else { self.staging_dir() },
             wal_dir: None,
         };
-        (plan.bump_revision, plan.mark_compacted) =
-            (plan.bump_revision.max(REVISION_BUMP_UNIT), true);
+        plan.bump_revision = plan.bump_revision.max(ROUND_BUMP_UNIT.unsigned_abs());
         (plan.contents.clear_alarms, plan.contents.server, plan.owner) =
             (true, self.release.map(|release| release.server), self.owner);
 
@@ -349,6 +363,7 @@ impl Node {
 
         let restored =
             self.require_usable(write(&options).map_err(|error| self.explain_full_disk(error))?)?;
+        await_clock_past(restored.revision);
         self.require_space(None).map(|()| restored)
     }
 
@@ -414,22 +429,47 @@ impl Staged {
 
 impl Order {
     /// Returns the revision bump for a state at `newest`, whose inputs reach `highest`. The new
-    /// revision must exceed every revision that the node may have served.
+    /// revision must exceed every revision that any node may have served.
     fn bump(&self, newest: i64, highest: i64, now: Time) -> u64 {
-        /// 2026-01-01.
-        const EPOCH: i64 = 1_767_225_600;
-        const HOUR_SECONDS: i64 = 3600;
-        const MIN_UNITS: i64 = 1000;
-
-        // A node that lost its data, or founded a cluster since, does not show its last bump. Its
-        // revision is then estimated as one unit for each hour since the epoch, which outruns any
-        // earlier bump.
-        let by_clock =
-            ((now.seconds() - EPOCH) / HOUR_SECONDS).max(MIN_UNITS) * REVISION_BUMP_UNIT as i64;
-        let own = self.revision.filter(|own| *own >= newest).unwrap_or(by_clock);
         let chosen = self.restore.plan.contents.revision.filter(|it| *it > 0).unwrap_or(newest);
-        let gap = own.max(highest).max(self.earlier_revision).abs_diff(chosen);
-        bump_past(gap).max(self.restore.plan.bump_revision)
+        // A node that has lost its data, or has founded a cluster since, does not show its last bump.
+        let own = self.revision.filter(|own| *own >= newest);
+        let known = own.unwrap_or_default().max(highest).max(self.earlier_revision);
+        let explicit_bump = self.restore.plan.bump_revision;
+
+        // A revision from the clock is too large for 32 bits, so it is the last resort. Once it has
+        // been used, a whole unit would run ahead of the clocks of the other nodes.
+        let knows_what_was_served = own.is_some() && self.is_only_voter;
+        if explicit_bump > 0 || (knows_what_was_served && known < MIN_CLOCK_REVISION) {
+            return bump_past(known.abs_diff(chosen)).max(explicit_bump);
+        }
+        let revision = clock_revision(now).max(known.saturating_add(ROUND_BUMP_UNIT));
+        revision.abs_diff(chosen).next_multiple_of(ROUND_BUMP_UNIT.unsigned_abs())
+    }
+}
+
+/// The revision for a clock that has not been set.
+const MIN_CLOCK_REVISION: i64 = 1_000_000_000_000;
+
+/// Returns a revision that rises by a million every 3.6 seconds, which no cluster can outrun.
+fn clock_revision(now: Time) -> i64 {
+    /// Two hours before 2026. Earlier releases counted whole hours from that year on, and rounded
+    /// up by as much.
+    const EPOCH_SECONDS: i64 = 1_767_225_600 - 2 * 3600;
+    const STEP_MILLIS: i64 = 3600;
+
+    let steps = (now.seconds() - EPOCH_SECONDS) * 1000 / STEP_MILLIS;
+    steps.saturating_mul(ROUND_BUMP_UNIT).max(MIN_CLOCK_REVISION)
+}
+
+/// If `revision` lies in the current step of the clock, waits for the next one. A restore on
+/// another node could otherwise choose the same step after this node has served.
+fn await_clock_past(revision: i64) {
+    let is_in_current_step = |clock: i64| {
+        clock > MIN_CLOCK_REVISION && (clock..clock + ROUND_BUMP_UNIT).contains(&revision)
+    };
+    while is_in_current_step(clock_revision(now())) {
+        thread::sleep(Duration::from_millis(100));
     }
 }
 
@@ -449,26 +489,38 @@ pub(super) fn plain_db_size(path: &Path) -> Option<u64> {
 mod tests {
     use super::*;
 
+    const NIGHT: &str = "2026-12-01T00:00:00Z";
+    const UNIT: u64 = REVISION_BUMP_UNIT;
+
     #[test]
     fn the_new_revision_is_above_all_that_the_node_may_have_served() {
-        let night = Time::parse("2026-12-01T00:00:00Z").unwrap();
-        for (revision, earlier_revision, now, steps) in [
-            (Some(5_500), 0, night, 1),
+        let night = Time::parse(NIGHT).unwrap();
+        for (revision, earlier_revision, now, bump) in [
+            (Some(5_500), 0, night, UNIT),
             // The second restore of one backup, and the same after the node has founded a cluster.
-            (Some(1_000_000_900), 0, night, 2),
-            (Some(700), 2_000_000_500, night, 3),
-            (Some(900_000_000), 0, night, 2),
-            (None, 0, night, 8017),
-            (Some(300), 0, night, 8017),
-            (None, 8_017_000_000_500, night, 8018),
-            (None, 0, Time::from_seconds(0), 1001),
+            (Some(1_000_000_900), 0, night, 2 * UNIT),
+            (Some(700), 2_000_000_500, night, 3 * UNIT),
+            (Some(900_000_000), 0, night, 2 * UNIT),
+            (None, 0, night, 8018 * UNIT),
+            (Some(300), 0, night, 8018 * UNIT),
+            (None, 8_019_000_000_500, night, 8019 * UNIT + 1_000_000),
+            (None, 0, Time::from_seconds(0), 1000 * UNIT),
         ] {
-            let order = Order { revision, earlier_revision, ..Order::default() };
-            assert_eq!(
-                order.bump(500, 500, now),
-                steps * REVISION_BUMP_UNIT,
-                "{revision:?} {earlier_revision}"
-            );
+            let order =
+                Order { revision, earlier_revision, is_only_voter: true, ..Order::default() };
+            assert_eq!(order.bump(500, 500, now), bump, "{revision:?} {earlier_revision}");
         }
+    }
+
+    #[test]
+    fn one_of_several_voters_uses_the_clock_unless_it_is_given_a_bump() {
+        let night = Time::parse(NIGHT).unwrap();
+        let mut order = Order { revision: Some(5_500), ..Order::default() };
+        assert_eq!(order.bump(500, 500, night), 8018 * UNIT);
+        let later = Time::from_seconds(night.seconds() + 36);
+        assert_eq!(order.bump(500, 500, later), 8018 * UNIT + 10_000_000);
+
+        order.restore.plan.bump_revision = 3 * UNIT;
+        assert_eq!(order.bump(500, 500, night), 3 * UNIT);
     }
 }

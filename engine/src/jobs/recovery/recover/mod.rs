@@ -498,6 +498,7 @@ impl Found {
         let mut plan = restore_plan(&self.sources(), &options.plan, progress)?;
         plan.cluster.id = id.unwrap_or(plan.cluster.id);
         let known = restore::KnownInputFacts {
+            surroundings: None,
             verification: self.verification.as_ref(),
             passed_integrity_checks: Some(&self.checks),
             old_members_with_urls: Some(&self.members),

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 
-use super::Options;
+use super::{Options, Surroundings};
 use crate::{
     base::finding::Code,
     base::progress::Progress,
@@ -16,7 +16,7 @@ use crate::{
     keyspace::rewrite,
     keyspace::schema::Store,
     keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
-    recovery::restore::{LaterHistory, Outcome, Plan, Prepared, UnverifiedRestoreFiles, Written},
+    recovery::restore::{Outcome, Plan, Prepared, UnverifiedRestoreFiles, Written},
 };
 
 /// Verifies one input, and writes its data dirs under temporary names.
@@ -25,6 +25,7 @@ pub(super) struct DataDirWriter<'r> {
     pub plan: &'r Plan,
     pub options: &'r Options,
     pub earlier_verification: Option<&'r Verification>,
+    pub surroundings: Option<&'r Surroundings>,
     pub progress: &'r dyn Progress,
 }
 
@@ -65,9 +66,9 @@ impl<'r> DataDirWriter<'r> {
     pub fn plan_with_automatic_bump(
         &self,
         store: &Store<'_>,
-        later: LaterHistory,
+        highest_revision: i64,
     ) -> Result<Plan, Error> {
-        let mut plan = self.plan.with_automatic_bump(store, later).map_err(|error| {
+        let mut plan = self.plan.with_automatic_bump(store, highest_revision).map_err(|error| {
             self.prefer_verification_error(&self.image_to_verify(), restore_error(error))
         })?;
         // A snapshot that was left compressed has no pages to copy.
@@ -137,14 +138,27 @@ impl<'r> DataDirWriter<'r> {
         Ok(RestoreInProgress { contents, files, verification })
     }
 
-    /// Returns the plan with the ids that are derived from the data, if it needs them. Call this
-    /// after the verification, which has checked the pages and left them in memory.
+    /// Returns the plan with its final bump, and with the ids that are derived from the data if it
+    /// needs them. Call this after the verification, which has checked the pages and left them in
+    /// memory.
     fn plan_with_final_ids(&self) -> Result<Plan, Error> {
-        if !self.plan.derives_id {
-            return Ok(self.plan.clone());
+        let status = self.plan.derives_id.then(|| self.input.status_hash(self.progress));
+        let status = status.transpose().map_err(mvcc::Error::from)?;
+        let store = Store::new(self.input.db()?);
+        let with_ids = |plan: Plan| match status {
+            Some(status) => plan.with_derived_ids(&store, status).map_err(restore_error),
+            None => Ok(plan),
+        };
+
+        let mut plan = with_ids(self.plan.clone())?;
+        let Some(surroundings) = self.surroundings else { return Ok(plan) };
+        surroundings.apply_to(&mut plan, status, &self.options.reading, self.progress)?;
+        if plan.bump_revision == self.plan.bump_revision {
+            return Ok(plan);
         }
-        let status = self.input.status_hash(self.progress).map_err(mvcc::Error::from)?;
-        self.plan.with_derived_ids(&Store::new(self.input.db()?), status).map_err(restore_error)
+        let mut raised = self.plan.clone();
+        (raised.bump_revision, raised.served) = (plan.bump_revision, plan.served);
+        with_ids(raised)
     }
 
     /// Verifies the pages and records, and then writes the db, because choosing records needs

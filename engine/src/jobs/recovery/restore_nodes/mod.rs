@@ -30,10 +30,7 @@ use steps::{
 pub use plan::{VerifiedPlan, plan};
 pub use steps::Step;
 
-use super::{
-    node::revision_in,
-    restore::{self, ReplacedMember, Restored},
-};
+use super::restore::{self, ReplacedMember, Restored};
 use crate::{
     base::finding::Code,
     base::os::{self, MetadataExt as _},
@@ -41,7 +38,6 @@ use crate::{
     base::staging::{IoError, Owner, Stage, copy_selinux_label, is_mount_point, parent},
     base::time::Time,
     error::{Cause, Error},
-    input::{datadir::raft_identity, member},
     jobs::{
         reading::json,
         writing::{OutputKind, file_target, report_remains, require_outside_input, sources},
@@ -205,13 +201,10 @@ impl Node {
         self.copies.iter().map(move |copy| (with_suffix(&base, &copy.suffix), copy))
     }
 
-    /// Reads the member in the old data dir, on which etcd may be running.
-    fn replaced_member(&self, reading: &member::Options) -> ReplacedMember {
-        let member_dir = self.old_data_dir.join("member");
-        let wal_dir = self.old_wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
+    fn replaced_member(&self) -> ReplacedMember {
         ReplacedMember {
-            cluster: raft_identity(&wal_dir).map(|identity| identity.cluster),
-            revision: revision_in(&member_dir.join("snap/db"), reading),
+            member_dir: self.old_data_dir.join("member"),
+            wal_dir: self.old_wal_dir.clone(),
         }
     }
 
@@ -415,7 +408,7 @@ pub(crate) fn restore_with(
     }
 
     if let (None, [node]) = (&options.root, nodes.nodes.as_slice()) {
-        data_options.replaced = node.replaced_member(&data_options.reading);
+        data_options.replaced = Some(node.replaced_member());
         let mut inputs = sources.to_vec();
         inputs.extend(node.copies.iter().map(|copy| copy.of.as_path()));
         for (path, _) in node.files() {

@@ -14,6 +14,7 @@ use crate::{
         compare::Difference,
     },
     recovery::input_index::InputIndex,
+    recovery::ledger::LossCheckOutcome,
 };
 
 /// Returns a finding for each range of raft entries that one input has and another lacks, or that a
@@ -109,6 +110,7 @@ pub(super) fn snapshot_findings(
                 snapshot.may_be_unrelated,
             )),
             None if snapshot.may_be_unrelated && was_checked_for_lost_writes => {}
+            None if is_abandoned(decision, &path) => {}
             None if snapshot.may_be_unrelated => {
                 findings.push(unrelated_snapshot_finding(context, &path, &reference_path));
             }
@@ -116,6 +118,12 @@ pub(super) fn snapshot_findings(
         }
     }
     findings
+}
+
+/// Whether a restore has ended the timeline of the backup at `path`, which is then no earlier state.
+fn is_abandoned(decision: &CheckedRecoveryDecision, path: &str) -> bool {
+    let mut reports = decision.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    reports.any(|it| it.path == path && it.cause == LossCheckOutcome::SupersededByDeliberateRestore)
 }
 
 /// Returns a warning if the snapshot at `path` has revisions that `reference_path` lacks, and a

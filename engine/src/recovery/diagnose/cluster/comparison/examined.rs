@@ -26,7 +26,7 @@ use crate::{
     keyspace::snapshot::{Verification, verify},
     recovery::diagnose::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
-        founded::recent_bootstrap_finding,
+        founded::origin_finding,
         in_the_way::{files_blocking_start, has_renamed_dir},
         member::{diagnose_without_leftovers, with_meta_header_advice},
     },
@@ -193,7 +193,7 @@ impl InputExaminer<'_> {
 
         diagnosis.findings.extend_from_slice(revision_times.findings());
         if is_data_dir {
-            diagnosis.findings.extend(recent_bootstrap_finding(opened, &revision_times, progress)?);
+            diagnosis.findings.extend(origin_finding(opened, &revision_times, progress)?);
         }
         finding::sort(&mut diagnosis.findings);
 
