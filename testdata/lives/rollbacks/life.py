@@ -8,7 +8,8 @@ Each member has its own directory, which stands for its machine. These are fault
 - A client can still read at a revision from before the restore.
 - The first restore is refused, or a later one is refused with flags that do not work.
 - `doctor` does not call an intact cluster healthy, or tells it to recover.
-- After a db is lost, `recover` fails or lacks a write since the last restore.
+- After a db is lost, `recover` fails or lacks a write since the last restore. It may
+  warn of a later backup of the staging copy, which looks like a further rollback.
 - The backups of the staging copy remove one of production.
 """
 
@@ -57,6 +58,7 @@ class Life:
         self.cluster = Cluster([self.machine(it) for it in names], FLAGS)
         self.timelines = [Timeline()]
         self.last_restored: Path | None = None
+        self.staged: list[Path] = []
         self.transcript: list[str] = []
         self.last_save = 0.0
 
@@ -132,7 +134,7 @@ class Life:
             staging.start()
             for _ in range(2):
                 self.write(staging)
-                self.save(staging, 1)
+                self.staged.append(self.save(staging, 1))
         if production != self.production_backups():
             self.fault("the staging copy removes a backup of production")
 
@@ -236,7 +238,9 @@ class Life:
 
         recovered = self.work / "recovered.db"
         output = self.type("recover", *self.inputs(), "--output", recovered)
-        if output.code:
+        if output.code == 1 and any(it.name in output.stdout for it in self.staged):
+            self.result.tally["recoveries that warn of a staging backup"] += 1
+        elif output.code:
             self.fault("recover fails after a lost db", output.stderr + output.stdout)
         if not recovered.exists():
             return

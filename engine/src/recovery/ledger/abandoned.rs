@@ -19,6 +19,7 @@ use super::{
 use crate::{
     base::time::Time,
     input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
+    input::shelf::GeneratedName,
     input::timelines::{Restore, Timelines},
     recovery::input_index::PerInput,
 };
@@ -180,8 +181,13 @@ impl UnusedFileChecker<'_> {
         recovered.add_db(recovered_db.bolt_db)?;
         // Once the WAL is purged, a machine that was set back looks like a restore without a bump.
         let has_other_bump = recovered.bumped_to.is_some() && recovered.bumped_to != old.bumped_to;
-        let may_be_same_timeline =
-            old.bumped_to.is_some() && !has_other_bump && old.members == recovered.members;
+        // Only an exact time tells a second restore of one backup from the first.
+        let is_order_certain =
+            evidence.restore_index().is_some() && GeneratedName::of(input.path).is_some();
+        let may_be_same_timeline = !is_order_certain
+            && old.bumped_to.is_some()
+            && !has_other_bump
+            && old.members == recovered.members;
         if may_be_same_timeline
             || !(evidence.restore_index().is_some() || has_other_bump)
             || evidence.shares_record_after_restore(old_db)?
