@@ -66,7 +66,7 @@ fn all(dir: &Path) -> Result<()> {
             .context("a command")?
             .replace("FILE", newest)
             .replace("KEY", "key");
-        desk.ok(&format!("{command} --data-dir new"))?;
+        desk.ok(&format!("{command} --data-dir new --bump-revision 0"))?;
         ensure!(desk.json("hashkv new")?["hash"] == right, "{name}: another hash");
 
         let listed = desk.json("list DIR --identity key")?;
@@ -82,7 +82,7 @@ fn all(dir: &Path) -> Result<()> {
         if name != "gardener" {
             desk.expect("etcdsnap doctor DIR --identity key", 0, &[&format!("recover {newest}")])?;
             desk.expect(
-                "etcdsnap restore DIR --identity key --data-dir other --bump-revision 0",
+                "etcdsnap restore DIR --identity key --data-dir other",
                 2,
                 &[&format!("the newest intact one is {newest}")],
             )?;
