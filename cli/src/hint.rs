@@ -55,7 +55,7 @@ pub fn advice(hint: Hint) -> String {
         Hint::EmptyValues => "dump the keys again without --keys-only. If the values really are empty, pass --allow-empty-values".to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
         Hint::BumpAndMark => "omit --mark-compacted, or --bump-revision 0".to_owned(),
-        Hint::NewTokenAndBump { token, bump } => format!("on every node, including those on which this restore has succeeded, restore with --initial-cluster-token after-{token:x} --bump-revision {bump}"),
+        Hint::NewTokenAndBump { token, bump } => format!("repeat the restore on every node, including those on which this restore has succeeded (there, first stop etcd and move the new data dir away). Use --initial-cluster-token after-{token:x} --bump-revision {bump}"),
         Hint::OtherDataDir => "choose another directory with --data-dir (or with --output for `salvage`)".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
         Hint::RecoverFolder => "run `etcdsnap recover` on the directory to compare all of its files and find the newest data".to_owned(),

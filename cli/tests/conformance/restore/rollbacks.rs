@@ -187,6 +187,14 @@ fn second_restore(dir: &Path) -> Result<()> {
     ensure!(revision_after(&cluster, "tuesday.db")? == monday + 20 + 2 * BUMP);
     fs::rename(dir.join("other/db"), dir.join("old-2/m0/member/snap/db"))?;
 
+    // `recover` finds the earlier restore although it is not among its inputs.
+    let recover =
+        |target: &str| cluster.desk.json(&format!("recover monday.db --data-dir {target}"));
+    let (usual, raised) = (recover("other/far/away/m0")?, recover("recovered")?);
+    ensure!(int(&usual["revision"])? == monday + BUMP, "{usual}");
+    ensure!(int(&raised["revision"])? == monday + 2 * BUMP, "{raised}");
+    ensure!(usual["clusterId"] != raised["clusterId"], "{raised}");
+
     ensure!(cluster.restore_each("monday.db", 0)?.contains("old-2/m0"));
     ensure!(cluster.start()? == monday + 2 * BUMP);
     Ok(())
@@ -203,6 +211,11 @@ fn per_node(dir: &Path) -> Result<()> {
     cluster.kill()?;
     cluster.desk.ok("rm -r m? old")?;
 
+    cluster.desk.expect(
+        &format!("etcdsnap recover {monday} --name m0 --data-dir m0"),
+        2,
+        &["restored before", "--bump-revision 2000000000"],
+    )?;
     let said = cluster.restore_each(&monday, 2)?;
     let words = Vec::from_iter(said.split_whitespace());
     ensure!(

@@ -16,14 +16,12 @@ use serde::{Serialize, Serializer};
 
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
-pub(crate) use self::earlier::ReplacedMember;
-use self::earlier::Surroundings;
+pub(crate) use self::earlier::{ReplacedMember, Surroundings};
 pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning};
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
     base::finding::{Code, Consequence, Finding, Place},
     base::ids::{ClusterId, MemberId},
-    base::memory_watch::MemoryWatch,
     base::progress::Progress,
     base::staging::Owner,
     error::Error,
@@ -222,9 +220,7 @@ pub(super) fn restore_with_adjusted_plan(
         state.require_acceptable_copy(&reading)?;
 
         adjust_plan(input, &mut plan);
-        // A file nearby that does not fit into memory must not fail the restore.
-        let surroundings =
-            MemoryWatch::default().during(|| Surroundings::read(input, &plan, options));
+        let surroundings = Surroundings::read(input, &plan, options);
         let known = KnownInputFacts { surroundings: Some(&surroundings), ..Default::default() };
         let mut restored = restore_opened_input(input, &plan, options, &known, progress)?;
         restored.is_beside_running_member = surroundings.has_running_member();
@@ -342,7 +338,7 @@ pub(crate) struct KnownInputFacts<'k> {
     pub quota_bytes: Option<u64>,
     /// The highest revision that other inputs may have.
     pub highest_revision: i64,
-    /// The files that may show earlier restores. A recovery has examined its own inputs instead.
+    /// The files that may show earlier restores.
     pub surroundings: Option<&'k Surroundings>,
 }
 

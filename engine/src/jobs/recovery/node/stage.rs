@@ -253,7 +253,7 @@ impl Node {
             self.recovered_id(state, found.cluster)?
         };
         let restored = self.stage(&order, recovery.db_bytes, |options| {
-            found.restore(options, Some(cluster_id), Vec::new(), progress)
+            found.restore_node(options, cluster_id, progress)
         })?;
         let mut summary =
             self.summarise(state, order.restore.plan.contents.revision, &order, progress)?;

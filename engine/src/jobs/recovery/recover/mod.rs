@@ -30,7 +30,7 @@ pub use cluster::Cluster;
 use super::restore_nodes::{self, RestoredNodes};
 use super::{
     doctor::{Answer, Options, Recovery, Step, readings},
-    restore::{self, InputChecks, Restored},
+    restore::{self, InputChecks, Restored, Surroundings},
     several_inputs::{Examiner, require_pages},
 };
 use crate::{
@@ -56,6 +56,7 @@ use crate::{
     keyspace::{schema::members::Member, snapshot::Verification},
     recovery::diagnose::cluster::KubernetesDistribution,
     recovery::input_index::PerInput,
+    recovery::restore::Plan,
     recovery::voters::OldMembership,
 };
 
@@ -337,7 +338,7 @@ impl Found {
         let mut options = self.restore_options(cluster)?;
         options.plan.initial_cluster_token = self.token(cluster, &initial_cluster, progress)?;
         (options.plan.initial_cluster, options.plan.target) = (initial_cluster, target);
-        self.restore(&options, None, changes, progress)
+        self.restore_cluster(cluster, &options, changes, progress)
     }
 
     /// Creates the data dirs of the nodes that `manifests` describe, and a changed copy of each
@@ -354,7 +355,7 @@ impl Found {
     ) -> Result<RestoredNodes, Error> {
         let (options, changes) = self.node_options(cluster, manifests, progress)?;
         restore_nodes::restore_with(&self.sources(), &options, progress, |options| {
-            self.restore(options, None, changes, progress)
+            self.restore_cluster(cluster, options, changes, progress)
         })
     }
 
@@ -485,20 +486,50 @@ impl Found {
         self.sources.iter().map(PathBuf::as_path).collect()
     }
 
-    /// Writes the state as the data dirs of `options`. `id` replaces the cluster id that results
-    /// from the token. Each of the `changes` to the stored members becomes a warning.
-    pub(super) fn restore(
+    /// Writes the state as the data dirs of `options`, which were made for `cluster`. Each of the
+    /// `changes` to the stored members becomes a warning.
+    fn restore_cluster(
         &self,
+        cluster: &Cluster,
         options: &restore::Options,
-        id: Option<ClusterId>,
         changes: Vec<String>,
         progress: &dyn Progress,
     ) -> Result<Restored, Error> {
-        let (state, recovery) = self.acceptable_state()?;
+        let state = self.acceptable_state()?.0;
         let mut plan = restore_plan(&self.sources(), &options.plan, progress)?;
-        plan.cluster.id = id.unwrap_or(plan.cluster.id);
+        plan.is_bump_automatic = cluster.bump_revision.is_none();
+        // The inputs need not include the data of an earlier restore.
+        let surroundings = Surroundings::read(state, &plan, options);
+        let mut restored = self.write(&plan, options, Some(&surroundings), progress)?;
+        let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);
+        restored.findings.splice(0..0, changes.into_iter().map(warning));
+        Ok(restored)
+    }
+
+    /// Writes the state as the data dir of a node that has chosen its bump and its cluster `id`.
+    #[cfg(feature = "kube")]
+    pub(super) fn restore_node(
+        &self,
+        options: &restore::Options,
+        id: ClusterId,
+        progress: &dyn Progress,
+    ) -> Result<Restored, Error> {
+        self.acceptable_state()?;
+        let mut plan = restore_plan(&self.sources(), &options.plan, progress)?;
+        plan.cluster.id = id;
+        self.write(&plan, options, None, progress)
+    }
+
+    fn write(
+        &self,
+        plan: &Plan,
+        options: &restore::Options,
+        surroundings: Option<&Surroundings>,
+        progress: &dyn Progress,
+    ) -> Result<Restored, Error> {
+        let (state, recovery) = self.state()?;
         let known = restore::KnownInputFacts {
-            surroundings: None,
+            surroundings,
             verification: self.verification.as_ref(),
             passed_integrity_checks: Some(&self.checks),
             old_members_with_urls: Some(&self.members),
@@ -506,7 +537,7 @@ impl Found {
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
             highest_revision: recovery.highest_revision,
         };
-        let mut restored = restore::restore_opened_input(state, &plan, options, &known, progress)
+        let mut restored = restore::restore_opened_input(state, plan, options, &known, progress)
             .map_err(|error| state.replace_with_root_cause(error))?;
 
         restored.entries_replayed = recovery.entries_applied;
@@ -518,8 +549,6 @@ impl Found {
         self.describe_origin(&mut restored.state, recovery);
         restored.is_suspect = !recovery.is_whole();
         restored.warn_of_separate_wal_dir(self.wal_dir.as_deref());
-        let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);
-        restored.findings.splice(0..0, changes.into_iter().map(warning));
         Ok(restored)
     }
 }

@@ -43,6 +43,11 @@ pub(crate) struct Surroundings {
 
 impl Surroundings {
     pub fn read(input: &Input, plan: &Plan, options: &Options) -> Self {
+        // A file nearby that does not fit into memory must not fail the restore.
+        MemoryWatch::default().during(|| Self::read_files(input, plan, options))
+    }
+
+    fn read_files(input: &Input, plan: &Plan, options: &Options) -> Self {
         let (path, reading) = (&input.located().path, &options.reading.file_access_only());
         let is_backup_file = input.located().member.is_none()
             && !input.is_continuous_archive()

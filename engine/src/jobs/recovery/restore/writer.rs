@@ -142,23 +142,23 @@ impl<'r> DataDirWriter<'r> {
     /// needs them. Call this after the verification, which has checked the pages and left them in
     /// memory.
     fn plan_with_final_ids(&self) -> Result<Plan, Error> {
-        let status = self.plan.derives_id.then(|| self.input.status_hash(self.progress));
-        let status = status.transpose().map_err(mvcc::Error::from)?;
+        let read_status = || self.input.status_hash(self.progress).map_err(mvcc::Error::from);
+        let status = self.plan.derives_id.then(read_status).transpose()?;
         let store = Store::new(self.input.db()?);
-        let with_ids = |plan: Plan| match status {
-            Some(status) => plan.with_derived_ids(&store, status).map_err(restore_error),
-            None => Ok(plan),
-        };
+        let with_ids =
+            |plan: &Plan, status| plan.with_derived_ids(&store, status).map_err(restore_error);
 
-        let mut plan = with_ids(self.plan.clone())?;
+        let mut plan =
+            status.map_or_else(|| Ok(self.plan.clone()), |it| with_ids(self.plan, it))?;
         let Some(surroundings) = self.surroundings else { return Ok(plan) };
         surroundings.apply_to(&mut plan, status, &self.options.reading, self.progress)?;
         if plan.bump_revision == self.plan.bump_revision {
             return Ok(plan);
         }
+        // Other revisions need another cluster id, even if the token has determined it so far.
         let mut raised = self.plan.clone();
         (raised.bump_revision, raised.served) = (plan.bump_revision, plan.served);
-        with_ids(raised)
+        with_ids(&raised, status.map_or_else(read_status, Ok)?)
     }
 
     /// Verifies the pages and records, and then writes the db, because choosing records needs
