@@ -22,6 +22,7 @@ pub mod partial_logs;
 pub mod permissions;
 pub mod power_cut;
 pub mod rebuilt;
+pub mod settings;
 pub mod starting;
 pub mod statements;
 pub mod troubles;
@@ -54,6 +55,7 @@ pub fn trials(suite: &mut Suite) {
     typed::trials(suite);
     wiped::trials(suite);
     permissions::trials(suite);
+    settings::trials(suite);
     statements::trials(suite);
     completeness::trials(suite);
     damage::trials(suite);

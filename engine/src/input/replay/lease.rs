@@ -15,7 +15,7 @@ use crate::{
 pub(crate) const MAX_TTL: i64 = 9_000_000_000;
 /// The shortest time to live, in seconds: one and a half election timeouts, which is 2 with the
 /// default settings.
-const MIN_TTL: i64 = 2;
+pub(crate) const MIN_TTL: i64 = 2;
 
 /// The leases of a member.
 #[derive(Clone, Debug, Default)]

@@ -7,6 +7,10 @@ use crate::{
     formats::pb::{etcdserverpb::AlarmMember, leasepb::Lease},
 };
 
+/// A server raises the time to live of a lease to one and a half election timeouts, which no file
+/// records. It accepts a timeout of up to 50 seconds, so it never raises one beyond this.
+pub(crate) const MAX_RAISED_TTL: i64 = 75;
+
 /// Decodes a protobuf `value`. `message` is the name of its type, for the error.
 pub(super) fn decode<M: prost::Message + Default>(
     message: &'static str,

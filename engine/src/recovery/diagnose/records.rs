@@ -14,9 +14,9 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::{authpb::User, leasepb::Lease},
-    input::replay::Records,
+    input::replay::{Records, lease::MIN_TTL},
     keyspace::mvcc::{self, KeyIndex, KeySpace},
-    keyspace::schema::{Store, bucket},
+    keyspace::schema::{Store, bucket, small::MAX_RAISED_TTL},
 };
 
 /// The buckets that only log entries change. A server also writes `cluster`, `members` and `meta`
@@ -55,7 +55,9 @@ pub(super) fn compare_with_rebuilt_buckets(
                         bucket_name == bucket::AUTH_USERS && !resalted_users.contains(key);
                     if db_value != wal_value
                         && (is_password_hash_comparable
-                            || replicated_parts_differ(bucket_name, db_value, wal_value))
+                            || replicated_parts_differ(bucket_name, db_value, wal_value)
+                            || (bucket_name == bucket::LEASE
+                                && is_shorter_than_requested(db_value, wal_value)))
                     {
                         changed.add(key);
                     }
@@ -273,11 +275,26 @@ fn pair_by_key<'l, 'r>(
 }
 
 fn replicated_parts_differ(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
+    if bucket_name == bucket::LEASE
+        && let (Ok(left), Ok(right)) = (Lease::decode(left), Lease::decode(right))
+    {
+        let comparable = |lease: Lease| (lease.id, lease.ttl.max(MAX_RAISED_TTL));
+        return comparable(left) != comparable(right);
+    }
     replicated_part(bucket_name, left) != replicated_part(bucket_name, right)
 }
 
-/// Returns the part of a value that is the same on all members, or the whole value if it cannot be
-/// decoded.
+/// Whether a `stored` lease has less time to live than its client asked for, which no setting
+/// explains. The request is unknown if the replay may have raised it.
+fn is_shorter_than_requested(stored: &[u8], replayed: &[u8]) -> bool {
+    let (Ok(stored), Ok(replayed)) = (Lease::decode(stored), Lease::decode(replayed)) else {
+        return false;
+    };
+    replayed.ttl > MIN_TTL && stored.ttl < replayed.ttl
+}
+
+/// Returns the part of a value that is the same on all members with the same election timeout, or
+/// the whole value if it cannot be decoded.
 fn replicated_part<'a>(bucket_name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
     let without_password = |user| User { password: Vec::new(), ..user }.encode_to_vec();
     let without_remaining_ttl = |lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec();

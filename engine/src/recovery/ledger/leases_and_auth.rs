@@ -17,7 +17,7 @@ use crate::{
             wire::EntryRef,
         },
     },
-    keyspace::schema::{Store, auth, bucket},
+    keyspace::schema::{Store, auth, bucket, small::MAX_RAISED_TTL},
 };
 
 /// Identifies a record of a db.
@@ -190,8 +190,9 @@ impl LeasesAndAuth {
                 } else if bucket_name == bucket::LEASE
                     && let Ok(lease) = Lease::decode(item.value)
                 {
-                    // A flag of its server decides whether a member stores the remaining time.
-                    lease.ttl.to_be_bytes().to_vec()
+                    // The flags of its server decide whether a member stores the remaining time,
+                    // and how far it raises a short time to live.
+                    lease.ttl.max(MAX_RAISED_TTL).to_be_bytes().to_vec()
                 } else {
                     item.value.to_vec()
                 };
