@@ -119,7 +119,14 @@ impl NearbyMember {
             let members = restored_cluster(wal)?.1.into_iter().collect();
             Some(BackupFacts { members, index: wal.last_index(), ..unread })
         };
-        let facts = from_db.or_else(from_wal).unwrap_or(unread);
+        let facts = match from_db {
+            // etcd may have been killed before it committed its first writes to the db.
+            Some(facts) if !facts.may_have_served() => {
+                let index = facts.index.max(from_wal().and_then(|wal| wal.index));
+                BackupFacts { index, ..facts }
+            }
+            from_db => from_db.or_else(from_wal).unwrap_or(unread),
+        };
         Some(Self { facts, is_running: datadir::is_running(&files) == Some(true) })
     }
 }
