@@ -24,11 +24,12 @@ const BUMP: i64 = 1_000_000_000;
 
 pub fn trials(suite: &mut Suite) {
     type Test = fn(&Path) -> Result<()>;
-    let tests: [(&str, Test); 8] = [
+    let tests: [(&str, Test); 9] = [
         ("a_watcher_learns_of_a_restore_that_reuses_the_token", watcher),
         ("one_run_raises_its_bump_above_an_earlier_restore", second_restore),
         ("separate_nodes_refuse_a_bump_that_is_too_low", per_node),
         ("doctor_repairs_the_restored_cluster_beside_an_abandoned_backup", repair),
+        ("a_cluster_that_repeats_a_restore_without_evidence_is_healthy", repeated_unknowingly),
         ("a_restore_by_etcdutl_is_named_and_its_fork_is_found", by_etcdutl),
         ("save_counts_the_earlier_backups_and_prune_ages_them_out", retention),
         ("nospace_is_cleared_only_with_a_derived_id", nospace),
@@ -161,6 +162,7 @@ fn second_restore(dir: &Path) -> Result<()> {
     cluster.save_to("tuesday.db")?;
     cluster.set_aside("old-1")?;
     cluster.restore_each("tuesday.db", 0)?;
+    cluster.desk.ok("mkdir unstarted; cp m0/member/snap/db unstarted")?;
     cluster.start()?;
     cluster.work("between", 100)?;
     cluster.set_aside("old-2")?;
@@ -185,6 +187,9 @@ fn second_restore(dir: &Path) -> Result<()> {
     // The cluster ID in a WAL proves the earlier restore without its db.
     fs::rename(dir.join("old-2/m0/member/snap/db"), dir.join("other/db"))?;
     ensure!(revision_after(&cluster, "tuesday.db")? == monday + 20 + 2 * BUMP);
+    // So does a WAL whose db is still as the restore wrote it.
+    fs::rename(dir.join("unstarted/db"), dir.join("old-2/m0/member/snap/db"))?;
+    ensure!(revision_after(&cluster, "monday.db")? == monday + 2 * BUMP);
     fs::rename(dir.join("other/db"), dir.join("old-2/m0/member/snap/db"))?;
 
     // `recover` finds the earlier restore although it is not among its inputs.
@@ -229,6 +234,26 @@ fn per_node(dir: &Path) -> Result<()> {
         !cluster.restore_each(&format!("{monday} {}", flags.join(" ")), 0)?.contains("warning")
     );
     ensure!(cluster.start()? == revision + 2 * BUMP);
+    Ok(())
+}
+
+fn repeated_unknowingly(dir: &Path) -> Result<()> {
+    let mut cluster = Cluster::new(dir, 1)?;
+    cluster.work("good", 20)?;
+    cluster.desk.ok("mkdir alone")?;
+    cluster.save_to("alone/good.db")?;
+    for (tag, writes) in [("first", 40), ("second", 1)] {
+        cluster.kill()?;
+        cluster.desk.ok("rm -r m0")?;
+        cluster.restore_each("alone/good.db", 0)?;
+        cluster.start()?;
+        cluster.work(tag, writes)?;
+        cluster.night(tag, "")?;
+    }
+    cluster.kill()?;
+
+    let answer = cluster.desk.json("doctor m0 backups")?;
+    ensure!(answer["verdict"] == "healthy", "{answer}");
     Ok(())
 }
 

@@ -58,6 +58,13 @@ impl DataLossLedger {
         })
     }
 
+    /// Returns the revisions at which the copies end that a restore is known to have abandoned.
+    pub(super) fn last_revisions_of_abandoned_copies(&self) -> Vec<i64> {
+        let is_abandoned =
+            |it: &&LedgerLine| it.cause == LossCheckOutcome::SupersededByDeliberateRestore;
+        self.reports.iter().filter(is_abandoned).filter_map(|it| Some(it.revisions?.1)).collect()
+    }
+
     /// Replaces the reports on `path`, from `first_report_index` on, by one that says that a restore
     /// has abandoned it. That one keeps the count of the discarded writes.
     pub(super) fn report_as_abandoned(

@@ -57,6 +57,7 @@ impl UnusedFileChecker<'_> {
             ledger.is_highest_served_revision_unknown = was_highest_revision_unknown;
         }
 
+        let abandoned_revisions = ledger.last_revisions_of_abandoned_copies();
         for report in &mut ledger.reports[first_report_index..] {
             report.origin = ReportedFileOrigin::UnchosenFileInBackupFolder;
             let WhyNotChosen::NextToRevisionDrop { from, to, cause } = unchosen_file.why_not_chosen
@@ -65,10 +66,11 @@ impl UnusedFileChecker<'_> {
             };
 
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
-            // data beyond the revision before the rollback rules that out.
+            // data beyond the revision before the rollback rules that out, or a restore after it.
             let revision_before_drop = from;
             let may_be_current_state = cause == RevisionDropCause::MemberRollback
-                && self.evidence.recovered_db.revision <= revision_before_drop;
+                && self.evidence.recovered_db.revision <= revision_before_drop
+                && !abandoned_revisions.contains(&revision_before_drop);
             if report.is_possible_loss() || may_be_current_state {
                 report.set_cause(LossCheckOutcome::RevisionDropsInDirectory { from, to });
             }
