@@ -207,6 +207,10 @@ fn start_of_frame(segment: &[u8], offset: usize) -> Result<usize> {
     }
 }
 
+fn start_of_previous_frame(file: &[u8], offset: usize) -> Result<usize> {
+    start_of_frame(file, start_of_frame(file, offset)? - 1)
+}
+
 fn unchecked_record(dir: &Path) -> Result<()> {
     let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &[])?);
     writer.put(0..50, 0)?;
@@ -215,7 +219,7 @@ fn unchecked_record(dir: &Path) -> Result<()> {
 
     edit(&desk, SEGMENT, SEGMENT, |file| {
         let value = offset_of(file, "order 030 costs 100")? + "order 030 costs ".len();
-        let previous = start_of_frame(file, start_of_frame(file, value)? - 1)?;
+        let previous = start_of_previous_frame(file, value)?;
         let length = usize::from(file[previous]);
         file[value] = b'9';
         file[previous + 8 + length - 1] ^= 1;
@@ -236,7 +240,7 @@ fn padding(dir: &Path) -> Result<()> {
     // The last entry is damaged too, so no intact entry shows that the WAL continues.
     edit(&desk, SEGMENT, SEGMENT, |file| {
         let value = offset_of(file, "order 019 ")?;
-        let previous = start_of_frame(file, start_of_frame(file, value)? - 1)?;
+        let previous = start_of_previous_frame(file, value)?;
         let word = &mut file[previous + 7];
         *word = if *word == 0x81 { 0x82 } else { 0x81 };
         file[value..value + 4096].fill(0);

@@ -5,7 +5,6 @@ mod earlier;
 mod from_compressed;
 mod handover;
 mod lone_file;
-
 #[cfg(test)]
 mod tests;
 mod writer;

@@ -39,9 +39,9 @@ impl Plan {
             return Ok(self.clone());
         }
 
-        let chosen_revision = self.contents.revision.filter(|revision| *revision > 0);
         let newest = KeySpace::open(store)?.current_revision();
-        let gap = newest.max(highest_revision).abs_diff(chosen_revision.unwrap_or(newest));
+        let restored = self.contents.chosen_revision().unwrap_or(newest);
+        let gap = newest.max(highest_revision).abs_diff(restored);
         Ok(Self {
             bump_revision: bump_past(gap),
             is_bump_automatic: true,
@@ -95,7 +95,6 @@ fn hash_of_changes(contents: &Contents) -> Option<u64> {
         contents.hash_changes(&mut hasher);
         hasher.finish()
     };
-    let revision = contents.revision.filter(|revision| *revision > 0);
-    let changes = hash(&Contents { revision, ..contents.clone() });
+    let changes = hash(&Contents { revision: contents.chosen_revision(), ..contents.clone() });
     (changes != hash(&Contents::default())).then_some(changes)
 }

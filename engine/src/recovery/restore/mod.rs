@@ -15,7 +15,6 @@ mod error;
 mod execute;
 pub mod identity;
 mod json;
-
 mod owner;
 mod place;
 mod plan;

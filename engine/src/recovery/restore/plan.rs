@@ -132,6 +132,11 @@ pub struct Contents {
 }
 
 impl Contents {
+    /// The earlier revision to restore, or `None` for the newest one.
+    pub(crate) fn chosen_revision(&self) -> Option<i64> {
+        self.revision.filter(|revision| *revision > 0)
+    }
+
     pub(super) fn ends_downgrade(&self) -> bool {
         self.cancel_downgrade || self.for_etcd.is_some()
     }

@@ -431,7 +431,7 @@ impl Order {
     /// Returns the revision bump for a state at `newest`, whose inputs reach `highest`. The new
     /// revision must exceed every revision that any node may have served.
     fn bump(&self, newest: i64, highest: i64, now: Time) -> u64 {
-        let chosen = self.restore.plan.contents.revision.filter(|it| *it > 0).unwrap_or(newest);
+        let chosen = self.restore.plan.contents.chosen_revision().unwrap_or(newest);
         // A node that has lost its data, or has founded a cluster since, does not show its last bump.
         let own = self.revision.filter(|own| *own >= newest);
         let known = own.unwrap_or_default().max(highest).max(self.earlier_revision);

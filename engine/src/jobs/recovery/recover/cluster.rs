@@ -97,7 +97,7 @@ impl Found {
             keep_revision: true,
             ..cluster.contents.clone()
         };
-        (options.plan.bump_revision, options.plan.mark_compacted) = (bump, bump > 0);
+        options.plan.bump_revision = bump;
         options.plan.owner = cluster.owner;
         Ok(options)
     }

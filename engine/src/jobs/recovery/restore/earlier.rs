@@ -3,7 +3,10 @@
 //! The automatic bump depends only on the input, so that nodes which restore separately agree. The
 //! backups beside the input and the data dirs at the target show whether it is enough.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::Options;
 use crate::{
@@ -55,11 +58,12 @@ impl Surroundings {
         let backups = is_backup_file.then(|| nearby::backups_beside(path, reading));
 
         let targets = plan.targets().filter(|_| !options.is_for_other_machine);
-        let member_dirs = targets.flat_map(|target| {
+        let target_parents = BTreeSet::from_iter(targets.map(|target| {
             // An existing data dir is filled by a rename of its `member` directory.
             let data_dir = if target.ends_with("member") { parent(target) } else { target };
-            nearby::member_dirs_in(parent(data_dir))
-        });
+            parent(data_dir)
+        }));
+        let member_dirs = target_parents.into_iter().flat_map(nearby::member_dirs_in);
         let members = member_dirs.filter_map(|dir| NearbyMember::read(&dir, None, reading));
         let replaced =
             options.replaced.as_ref().and_then(|ReplacedMember { member_dir, wal_dir }| {
@@ -90,8 +94,9 @@ impl Surroundings {
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        let chosen_revision = plan.contents.revision.filter(|revision| *revision > 0);
-        let Some(revision) = chosen_revision.or(self.input.revision) else { return Ok(()) };
+        let Some(revision) = plan.contents.chosen_revision().or(self.input.revision) else {
+            return Ok(());
+        };
         let new_revision = revision.saturating_add_unsigned(plan.bump_revision);
         // A cluster has gone on after its last backup, which the automatic bump allows for.
         let margin = if plan.is_bump_automatic { REVISION_BUMP_UNIT / 2 } else { 0 };
