@@ -26,7 +26,7 @@ pub struct Prune {
     /// Also remove backups without readable metadata, going by their file times. These are plain snapshots, tar or zip files, and encrypted snapshots without their key.
     #[arg(long)]
     pub by_file_time: bool,
-    /// Count the backups from before a restore as those of the restored cluster. The last one before the restore and the restored one are always kept.
+    /// Count the backups from before a restore as those of the restored cluster. The last backup before the restore and the backup that was restored are always kept.
     #[arg(long)]
     pub across_restores: bool,
     /// Show what would be removed, without removing it.

@@ -334,7 +334,7 @@ fn render_backups_before_restore(args: &args::Save, saved: &Saved, pruned: &Prun
         if is_encrypted && !prune.has("--identity") && !args.packing.passphrase {
             prune = prune.with("--identity", "KEY-FILE");
         }
-        text += "Unless this is a copy of a cluster that still runs, let them age out with:\n";
+        text += "If the earlier cluster no longer runs, you can prune its backups with:\n";
         text += &output::command_line("  ", &prune.to_string());
     }
     text

@@ -67,8 +67,8 @@ impl Timelines {
         model
     }
 
-    /// Reads the newest db of each timeline that `is_wanted` accepts, and
-    /// relates the copies again.
+    /// In each timeline, reads the db of the newest copy that `is_wanted` accepts. Then relates the
+    /// copies again.
     pub fn after_reading_dbs(
         mut self,
         is_wanted: impl Fn(usize) -> bool,

@@ -58,7 +58,7 @@ impl DataLossLedger {
         })
     }
 
-    /// Returns the revisions at which the copies end that a restore is known to have abandoned.
+    /// Returns the last revision of each backup or member dir that a restore has abandoned.
     pub(super) fn last_revisions_of_abandoned_copies(&self) -> Vec<i64> {
         let is_abandoned =
             |it: &&LedgerLine| it.cause == LossCheckOutcome::SupersededByDeliberateRestore;

@@ -66,7 +66,8 @@ impl UnusedFileChecker<'_> {
             };
 
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
-            // data beyond the revision before the rollback rules that out, or a restore after it.
+            // data beyond the revision before the rollback rules that out, unless a known restore
+            // explains the lower revision.
             let revision_before_drop = from;
             let may_be_current_state = cause == RevisionDropCause::MemberRollback
                 && self.evidence.recovered_db.revision <= revision_before_drop

@@ -59,7 +59,7 @@ pub(super) fn merge_key_history(
     let covers_requested_period = has_earlier_base && changes.since.is_some();
     if let Some(run) = omitted_run.filter(|_| !covers_requested_period) {
         let message = format!(
-            "the changes in timeline {} are omitted, because the cluster has used its revisions again. To list them, {}",
+            "the changes in timeline {} are omitted, because a later timeline may use the same revisions. To list them, {}",
             run.timeline_number,
             how_to_select_run(run, options)
         );

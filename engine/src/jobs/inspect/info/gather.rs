@@ -210,7 +210,8 @@ fn count_keys(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads the time of the last write, the server starts and the restore, but only if the pages are intact.
+/// Reads the time of the last write, the server starts and the restore, but only if the pages are
+/// intact.
 fn read_times(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     if db.has_intact_pages {
         let clock = Clock::read(db.input, db.progress)?;

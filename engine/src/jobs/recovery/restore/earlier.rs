@@ -40,7 +40,8 @@ pub(crate) struct Surroundings {
     input: BackupFacts,
     backups: Vec<BackupFacts>,
     members: Vec<NearbyMember>,
-    /// The same clients have used this member, whatever its data is.
+    /// The member that is going to be replaced. Its clients stay, so its revision counts even if its
+    /// data is unrelated to the input.
     replaced: Option<BackupFacts>,
 }
 
@@ -98,7 +99,7 @@ impl Surroundings {
             return Ok(());
         };
         let new_revision = revision.saturating_add_unsigned(plan.bump_revision);
-        // A cluster has gone on after its last backup, which the automatic bump allows for.
+        // The automatic bump also allows for the writes that followed the last backup.
         let margin = if plan.is_bump_automatic { REVISION_BUMP_UNIT / 2 } else { 0 };
         let max_harmless = new_revision.saturating_sub_unsigned(margin);
 
@@ -110,7 +111,7 @@ impl Surroundings {
         let bump = bump_past(served.abs_diff(revision));
         if plan.is_bump_automatic && !can_raise_bump(plan) {
             let cause = format!(
-                "the cluster was restored before, and has reached revision {served} in {}. With the automatic bump to {new_revision}, clients could see revisions again",
+                "the cluster was restored before, and has reached revision {served} in {}. With the automatic bump to {new_revision}, clients could see the same revisions twice",
                 copy.path.display()
             );
             // All nodes that have this evidence suggest the same token.
