@@ -61,7 +61,7 @@ def play(run: Run, seed: int, result: Result) -> None:
 
     with scratch() as work:
         inputs = Inputs(rng, LIVES[name], run.recording(name), work, form)
-        answer = Answer(rng, run.programs.etcdsnap, inputs, command)
+        answer = Answer(rng, run.programs, line, inputs, command)
         place = f"seed {seed} {answer} {inputs}"
         judge(inputs, answer, place, result)
         transcript = [place]

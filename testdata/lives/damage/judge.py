@@ -6,6 +6,14 @@ an input unreadable. The answer of
 `doctor` is what `recover` then writes, and that of `verify` is what `get` prints. A
 claimed answer must equal the client's record of what the undamaged inputs hold.
 
+`diff` also claims its answer if it exits with 1 and reports no damage, or only
+`damaged-files`. The answer of `put-back` is what a new server then holds.
+
+With `--past`, each row must be true, and each change needs a row unless it lies in a gap
+of the `coverage`. For a member whose db or WAL is undamaged, `history` and `log` claim
+this even with an alarm. If the db is damaged, that claim is only that each change in the
+WAL has a row or a gap.
+
 A wrong answer is counted separately, and is no fault, if each wrong key is one that
 such damage affects:
 
@@ -20,16 +28,18 @@ such damage affects:
 - **The last WAL chunk** of a continuous archive is missing, and no name of another chunk
   shows its entries.
 
-The manual gives `get`, `keys`, `find`, `history` and `log` two further limits, unless
-they run with `--salvage`. They need not compare the records with the WAL, or check the
-fields and versions of the records. Neither limit covers a data dir whose db has lost its
-newest records.
+The manual gives `get`, `keys`, `find`, `history`, `log` and `diff` two further limits,
+unless they run with `--salvage`. They need not compare the records with the WAL, or check
+the fields and versions of the records. Neither limit covers a data dir whose db has lost
+its newest records.
 
 These are faults too:
 
 - An exit code above 2, or an internal error.
 - An alarm without damage, unless the time of `--before` or `--at` lies in a pause of the
   archiver, or a command that builds a cluster gets `snap/db` instead of its data dir.
+  `get --past` may also refuse a compacted revision, and `find --past` may exit with 2 if
+  it searches a continuous archive for a compacted value.
 - `recover` exits with 1 or 2 although only files of data dirs are damaged, the WALs of a
   quorum have undamaged ends, and each entry is in an undamaged db of a member or in an
   undamaged WAL record that follows another one.
@@ -100,6 +110,7 @@ def judge(inputs: Inputs, answer: Answer, place: str, result: Result) -> None:
         detail = (
             f"{len(wrong)} wrong, such as {unexplained[0]}: {wrong[unexplained[0]]}"
         )
-        result.fault(f"wrong answer without an alarm: {answer}", place, detail)
+        kind = "outside its gaps" if answer.is_alarm else "without an alarm"
+        result.fault(f"wrong answer {kind}: {answer}", place, detail)
     else:
         result.tally[limits[0].reason] += 1

@@ -61,7 +61,7 @@ def is_record(name: bytes, value: bytes) -> bool:
 
 
 def has_well_formed_records(db: Db) -> bool:
-    return all(is_record(*it) for it in db.content()[b"key"].items())
+    return all(is_record(it.key, it.value) for it in db.buckets[b"key"])
 
 
 def is_plausible(db: Db, intact: Db, compacted: int) -> bool:
