@@ -176,18 +176,21 @@ impl RecoveryCandidate {
             .map_or(unchanged, |rebuilt_state| &rebuilt_state.opened);
         if let Some(replay) = opened.wal_replay() {
             candidate.applied_entry_count = replay.applied;
-
-            let is_db_file_replaced = replay.base != Base::Db;
-            if is_db_file_replaced {
-                candidate.replaces_db = true;
-                let db_damage = facts.findings().iter().filter(|finding| {
-                    finding.severity == Severity::Damage && finding.is_about_whole_db()
-                });
-                candidate.repaired_damage.extend(db_damage.cloned());
-            }
+            candidate.note_base(replay.base, facts);
         }
 
         Ok(candidate)
+    }
+
+    /// Records the damage of the input's db as repaired, if the replay began with another `base`.
+    fn note_base(&mut self, base: Base, db_facts: &Facts) {
+        if base != Base::Db {
+            self.replaces_db = true;
+            let db_damage = db_facts.findings().iter().filter(|finding| {
+                finding.severity == Severity::Damage && finding.is_about_whole_db()
+            });
+            self.repaired_damage.extend(db_damage.cloned());
+        }
     }
 
     /// Applies the WAL of one input to the db of another. Returns `None` if the WAL does not
@@ -205,15 +208,21 @@ impl RecoveryCandidate {
             return Ok(None);
         }
 
-        let candidate = Self::from_unchanged_input(inputs, db_input);
+        let mut candidate = Self::from_unchanged_input(inputs, db_input);
         let must_bypass_own_wal = db_facts.is_data_dir() && !db_and_wal.applies_own_wal_first;
         if !must_bypass_own_wal {
+            if let Some(replay) = inputs.opened(db_input).and_then(Opened::wal_replay) {
+                candidate.note_base(replay.base, db_facts);
+            }
             return candidate.apply_later_entries_of(inputs, wal_input);
         }
 
         let with_other_wal =
             Options { wal_dir: Some(wal_dir.to_owned()), ..inputs.reopen_options(db_input) };
         let replayed = member::open(&db_facts.path, &with_other_wal, inputs.progress)?;
+        if let Some(replay) = replayed.wal_replay() {
+            candidate.note_base(replay.base, db_facts);
+        }
         let db_without_own_wal = Self { applied_entry_count: 0, ..candidate };
         db_without_own_wal.adopt_wal_replay(inputs, wal_input, replayed)
     }

@@ -148,7 +148,10 @@ fn compare_repaired_members(
 
     // Members of different raft histories are expected to hold different data.
     let has_several_histories = !survey.has_single_history();
-    let divergence = if has_several_histories { None } else { divergence_before_repair };
+    let mut divergence = if has_several_histories { None } else { divergence_before_repair };
+    if let Some(divergence) = &mut divergence {
+        divergence.count_repaired_members(dirs_grouped_after_repair);
+    }
     let mut inputs_with_wrong_data = match &divergence {
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),

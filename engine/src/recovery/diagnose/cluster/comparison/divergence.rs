@@ -323,6 +323,20 @@ impl DataDivergence {
         voter_ids.len() + snapshots_of_unknown_members
     }
 
+    /// Settles an undecided divergence if a quorum agrees once its members are repaired from their
+    /// own WALs. The data that those WALs prove then contradicts all other members.
+    pub fn count_repaired_members(&mut self, after_repair: &Contents) {
+        let is_quorum = |group: &&Vec<InputIndex>| self.voter_count(group) >= self.quorum_size();
+        if self.evidence() == DivergenceEvidence::CorrectDataUnknown
+            && !self.involves_snapshot_files()
+            && let Some(quorum) = after_repair.groups.iter().find(is_quorum)
+            && !quorum.iter().all(|input| after_repair.is_contradicted_by_wal(*input))
+        {
+            let outvoted = after_repair.groups.iter().filter(|group| *group != quorum);
+            self.inputs_grouped_by_data.mark_contradicted_by_wal(outvoted.flatten().copied());
+        }
+    }
+
     /// The groups of inputs with equal data that may be correct.
     fn plausible_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
         let groups = self.inputs_grouped_by_data.groups.iter().filter(|group| {
