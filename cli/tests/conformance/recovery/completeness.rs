@@ -36,6 +36,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("completeness::an_unchecked_wal_record_replaces_no_value", needs(), unchecked_record);
     suite.add("completeness::a_wrong_padding_count_is_no_interrupted_write", needs(), padding);
     suite.add("completeness::a_complete_wal_replaces_a_db_without_its_index", needs(), lost_index);
+    suite.add("completeness::a_complete_wal_disproves_a_raised_index", needs(), raised_index);
     suite.add("completeness::verify_reports_an_overwritten_newest_meta_page", needs(), lost_meta);
 }
 
@@ -263,6 +264,27 @@ fn lost_index(dir: &Path) -> Result<()> {
     })?;
     desk.expect("etcdsnap verify m1", 1, &["lost its consistent index"])?;
     desk.expect("etcdsnap recover m1 --output whole.db", 0, &["50 keys"])?;
+    ensure!(served(&desk, "whole.db")? == values);
+    Ok(())
+}
+
+fn raised_index(dir: &Path) -> Result<()> {
+    const NAME: &[u8] = b"consistent_index";
+    let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &LAGGING_DB)?);
+    writer.put(0..50, 0)?;
+    writer.snapshot(&desk, "commits-the-db.db")?;
+    writer.put(50..70, 0)?;
+    let values = writer.kill()?;
+
+    edit(&desk, DB, DB, |file| {
+        let names = file.windows(NAME.len()).enumerate().filter(|(_, it)| *it == NAME);
+        for offset in Vec::from_iter(names.map(|(offset, _)| offset)) {
+            file[offset + NAME.len() + 4] ^= 1;
+        }
+        Ok(())
+    })?;
+    desk.expect("etcdsnap verify m1", 1, &["lacks the writes of earlier WAL entries"])?;
+    desk.expect("etcdsnap recover m1 --output whole.db", 0, &["70 keys"])?;
     ensure!(served(&desk, "whole.db")? == values);
     Ok(())
 }

@@ -22,7 +22,7 @@ use crate::{
     input::datadir::{Located, MemberFiles},
     input::in_place::StillCompressedDb,
     input::replay::{self, Base, Boot, BootError, RaftFiles, ReadSnapfile, Until, empty_db},
-    keyspace::schema::{MetaRecords, Store, members::members, meta::ConfState},
+    keyspace::schema::{MetaRecords, Store, bucket, members::members, meta::ConfState},
     keyspace::snapshot::Image,
 };
 
@@ -293,8 +293,13 @@ impl<'wal> StateBuilder<'_, 'wal> {
         } else {
             CheckScope::PagesOnly
         };
-        let db_check = check_db(db_file.as_ref(), page_findings, scope, self.progress)
+        let mut db_check = check_db(db_file.as_ref(), page_findings, scope, self.progress)
             .map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
+        if let Some(db_file) = &db_file
+            && self.is_index_disproved(db_file, &db_check) == Some(true)
+        {
+            db_check.reject_consistent_index();
+        }
 
         let intact_db_meta = meta_of_intact_db(db_file.as_ref(), &db_check);
         let startup = match self.plan_startup(intact_db_meta.as_ref(), db_check.meta.as_ref()) {
@@ -320,6 +325,29 @@ impl<'wal> StateBuilder<'_, 'wal> {
                 Ok(BuiltState::after_failed_replay(startup.base, base_db, db_check, error))
             }
         }
+    }
+
+    /// Whether the db claims to have applied more than its complete WAL, although it ends with a
+    /// write in the middle of that WAL. Its index is then damaged, and does not show a lost end.
+    fn is_index_disproved(&self, db_file: &Source, db_check: &DbCheck) -> Option<bool> {
+        let Self { member_files, wal, raft_snapshots, progress, .. } = self;
+        let meta = db_check.meta.as_ref()?;
+        let is_ahead = meta.consistent_index? > wal.last_index()?;
+        if !is_ahead || !self.wal_facts.can_rebuild_db() || self.db_may_be_unrelated {
+            return Some(false);
+        }
+
+        let startup = Boot::from_log(member_files, wal, Some(meta), raft_snapshots).ok()?;
+        let empty = Source::from_bytes(empty_db().ok()?);
+        let until = Until { commit: self.options.commit, to: None };
+        let replayed =
+            replay::replay(&parse_member_db(&empty).ok()?, wal, &startup, until, *progress);
+        let rebuilt = patch_in_memory(empty, &replayed.ok()?.patched?).ok()?;
+
+        let records = |file| Store::new(parse_member_db(file).ok()?).bucket(bucket::KEY).ok()?;
+        let (newest, rebuilt) = (records(db_file)?.last().ok()??, records(&rebuilt)?);
+        let has_newest = rebuilt.get(newest.key).ok()? == Some(newest.value);
+        Some(has_newest && rebuilt.last().ok()??.key > newest.key)
     }
 
     /// Whether the WAL has a compaction that the db has not applied yet.

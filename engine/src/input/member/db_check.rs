@@ -2,12 +2,12 @@
 
 use super::{Error, Opened, wal_state::ReplayOutcome};
 use crate::{
-    base::finding::{self, Finding, Purpose},
+    base::finding::{self, Code, Finding, Place, Purpose},
     base::{limits::Limits, progress::Progress, source::Source},
     formats::bolt,
     input::datadir::{MemberFiles, is_blank},
     input::replay::{Base, DbMembers},
-    keyspace::schema::{MetaRecords, Store},
+    keyspace::schema::{MetaRecords, Store, bucket, meta},
     keyspace::snapshot::{Depth, Image, verify_records},
 };
 
@@ -55,6 +55,19 @@ impl DbCheck {
             has_freelist: false,
             open_error: None,
         }
+    }
+
+    /// Records that the WAL disproves the consistent index, so that nothing relies on it.
+    pub fn reject_consistent_index(&mut self) {
+        let Some(index) = self.meta.as_mut().and_then(|meta| meta.consistent_index.take()) else {
+            return;
+        };
+        let place = Place::Record { bucket: bucket::META, key: meta::CONSISTENT_INDEX.into() };
+        let message = format!(
+            "the consistent index is {index}, but the db lacks the writes of earlier WAL entries"
+        );
+        self.findings_hidden_by_replay.push(Finding::damage(Code::ValueChanged, place, message));
+        (self.state, self.members) = (DbState::Damaged, None);
     }
 
     /// Forgets the findings in the file. Whoever reads an unmodified db meets its damage, so the

@@ -235,7 +235,7 @@ impl<'a> DamagedDbScan<'a> {
             LossCheckOutcome::SalvagedAndNotNewer
         } else if self.ends_with_same_entry(evidence.recovered_db) {
             LossCheckOutcome::DamagedButEndsAtSameEntry
-        } else if self.is_earlier_than(evidence.recovered_db) {
+        } else if self.is_earlier_than(evidence) {
             LossCheckOutcome::DamagedButEarlier
         } else {
             LossCheckOutcome::DamagedWithUnknownEnd
@@ -330,13 +330,19 @@ impl<'a> DamagedDbScan<'a> {
     ///
     /// Its bbolt tree must still show its last revision, no scanned page may have a higher
     /// one, and the recovered data must have an equal record at that revision. One raft log must
-    /// also be able to lead from there to the recovered data, without `--force-new-cluster`.
-    fn is_earlier_than(&self, recovered_db: &IntactDb<'_>) -> bool {
-        let Some(tree_db) = &self.tree_db else { return false };
+    /// also be able to lead from there to the recovered data, without `--force-new-cluster`. If
+    /// that log alone has produced the recovered data, it outweighs the index in this db.
+    fn is_earlier_than(&self, evidence: &RecoveryEvidence<'_, '_>) -> bool {
+        let (Some(tree_db), recovered_db) = (&self.tree_db, evidence.recovered_db) else {
+            return false;
+        };
+        let is_index_damaged = evidence.is_rebuilt_from_wal
+            && !recovered_db.is_known_to_be_restored()
+            && self.consistent_index > Some(recovered_db.applied_index);
         self.highest_revision == Some(tree_db.revision)
             && self.last_shared_revision == tree_db.revision
             && tree_db.revision < recovered_db.revision
-            && tree_db.may_be_earlier_state_of(recovered_db)
+            && (is_index_damaged || tree_db.may_be_earlier_state_of(recovered_db))
     }
 
     /// Whether this damaged file has records that equal those of the recovered data after
