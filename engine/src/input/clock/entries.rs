@@ -2,8 +2,9 @@
 
 use super::{
     evidence::{Evidence, Source},
-    requests::{EntryProposer, Processes},
+    requests::Processes,
 };
+use crate::formats::wal::EntryProposer;
 use crate::{
     base::ids::MemberId,
     base::parallel,

@@ -7,10 +7,11 @@
 use std::time::SystemTime;
 
 use super::{
-    Bounds, EntryProposer, Processes,
+    Bounds, Processes,
     evidence::{Intervals, Source, not_after, not_before},
     records::{RecordScanner, RecordTimes},
 };
+use crate::formats::wal::EntryProposer;
 
 /// The times in the value of a put.
 pub(crate) struct PutTimes<'a>(RecordTimes<'a>);

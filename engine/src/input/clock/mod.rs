@@ -26,5 +26,5 @@ pub use evidence::{Bound, Bounds, Source};
 pub(crate) use log::{LogClock, LogTimes, PutTimes};
 pub(crate) use noted::note;
 pub use read::Clock;
+pub(crate) use requests::Processes;
 pub use requests::Start;
-pub(crate) use requests::{EntryProposer, Processes, RequestOrigin};

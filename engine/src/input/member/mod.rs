@@ -23,7 +23,7 @@
 mod adjacent_wal;
 mod apply_wal;
 mod archived;
-mod backups;
+mod backup_facts;
 mod chain_directory;
 mod committed;
 mod compressed_db;
@@ -37,6 +37,7 @@ mod foreign_files;
 mod kept_open;
 mod kind;
 mod marks;
+pub(crate) mod nearby;
 mod new_wal;
 mod on_disk;
 mod open;
@@ -66,12 +67,6 @@ pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
 pub(crate) use archived::{
     AppliedEntries, ArchivePosition, ArchivedWal, ReplayGoal, ReplayStart, WantedChanges,
-};
-#[cfg(feature = "search")]
-pub(crate) use backups::may_share_members;
-pub(crate) use backups::{
-    BackupFacts, BackupOrder, RecordOverlap, SeriesGrouping, group_into_series, is_clearly_later,
-    set_times_from_paths,
 };
 pub use committed::Committed;
 pub(crate) use committed::RevisionBounds;

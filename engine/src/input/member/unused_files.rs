@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{BackupFacts, Error, Opened, Options, open};
+use super::{Error, Opened, Options, open};
+use crate::input::timelines::BackupFacts;
 use crate::{
     base::finding::Severity,
     base::limits::Limits,

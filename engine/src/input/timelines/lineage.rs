@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::{BackupFacts, sample::RecordOverlap};
 use crate::{
-    base::{progress::Progress, time::Time},
-    input::member::{BackupFacts, Options, RecordOverlap},
+    base::time::Time,
     keyspace::{
         derived_id::RestoredData,
         mvcc::{REVISION_BUMP_UNIT, is_round_bump},
@@ -67,20 +67,19 @@ impl Timelines {
         model
     }
 
-    /// In each timeline, reads the db of the newest copy that `is_wanted` accepts. Then relates the
-    /// copies again.
+    /// In each timeline, calls `read_db` for the newest copy that `is_wanted` accepts. Then relates
+    /// the copies again.
     pub fn after_reading_dbs(
         mut self,
         is_wanted: impl Fn(usize) -> bool,
-        options: &Options,
-        progress: &dyn Progress,
+        read_db: impl Fn(&mut BackupFacts),
     ) -> Self {
         for timeline in &self.timelines {
             let newest = timeline.copies.iter().rfind(|copy| is_wanted(**copy));
             if let Some(copy) = newest.map(|copy| &mut self.copies[*copy])
                 && !copy.is_db_read
             {
-                copy.read_db(options, progress);
+                read_db(copy);
             }
         }
         Self::new(self.copies)

@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::{
     base::time::Time,
+    formats::wal::EntryProposer,
     formats::{
         pb::wire::EntryRef,
         wal::{Log, LoggedEntry},
     },
-    input::{clock::EntryProposer, member::Opened},
     keyspace::{
         mvcc::{Error, KeySpace},
         schema::{MetaRecords, Store},
@@ -32,14 +32,8 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Returns the restore that began the timeline of `opened`, or `None` if nothing shows one.
-    pub(crate) fn of(opened: &Opened) -> Result<Option<Self>, Error> {
-        let store = Store::new(opened.database()?);
-        let wal = opened.raft_files().filter(|_| opened.wal_replay().is_some());
-        Self::in_db(&store, wal.map(|files| files.as_log()))
-    }
-
-    /// Like [`Self::of`], for a db and the WAL that belongs to it.
+    /// Returns the restore that began the timeline of a db and its WAL, or `None` if nothing shows
+    /// one.
     pub(crate) fn in_db(store: &Store<'_>, wal: Option<&Log<'_>>) -> Result<Option<Self>, Error> {
         let keys = KeySpace::open(store)?;
         let index = MetaRecords::read(store)?.0.consistent_index;

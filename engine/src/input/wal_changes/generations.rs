@@ -15,7 +15,8 @@ use super::{
 use crate::{
     base::parallel,
     base::progress::{Interrupted, Progress},
-    input::clock::{EntryProposer, LogClock, LogTimes, PutTimes},
+    formats::wal::EntryProposer,
+    input::clock::{LogClock, LogTimes, PutTimes},
     input::replay::kv::Interval,
 };
 

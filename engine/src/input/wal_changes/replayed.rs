@@ -16,8 +16,8 @@ use crate::{
     base::parallel,
     base::progress::{Interrupted, Progress},
     formats::pb::{entry::Decoded, wire::KeyValueRef},
+    formats::wal::RequestOrigin,
     formats::{bolt::Db, wal::Log},
-    input::clock::RequestOrigin,
     input::replay::{
         self, Executed, FromStart, Line, Refusal, empty_db,
         kv::{Interval, NewRecord},

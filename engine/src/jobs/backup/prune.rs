@@ -30,12 +30,12 @@ use crate::{
     input::archive::{self, Stored, is_armoured, is_encrypted, is_url},
     input::container::Facts,
     input::member,
-    input::member::{BackupFacts, SeriesGrouping, group_into_series},
     input::shelf::original_path_of_kept,
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
         Suspect, backup_of, is_node_files_path,
     },
+    input::timelines::{BackupFacts, SeriesGrouping, group_into_series},
     jobs::{
         ask_without_decompressing,
         reading::{input::archive_error_at, json},

@@ -5,10 +5,12 @@ use std::path::Path;
 use super::listing::Listing;
 use crate::{
     base::progress::Progress,
+    input::timelines::BackupFacts,
     input::{
-        member::{self, BackupFacts},
+        member::nearby,
+        member::{self},
         shelf::GeneratedName,
-        timelines::{Timelines, nearby},
+        timelines::Timelines,
     },
 };
 
@@ -63,7 +65,8 @@ pub(super) fn find_predecessors(
     progress: &dyn Progress,
 ) -> Vec<Option<Predecessor>> {
     let mut predecessors = vec![None; backups.len()];
-    let model = Timelines::new(backups).after_reading_dbs(is_readable, reading, progress);
+    let model = Timelines::new(backups)
+        .after_reading_dbs(is_readable, |copy| copy.read_db(reading, progress));
 
     // The first successor takes over the backups, because later ones may be staging copies.
     let mut newest = Vec::from_iter((0..predecessors.len()).filter(|it| model.is_newest(*it)));

@@ -5,7 +5,6 @@ pub mod doctor;
 mod doctor_launch;
 #[cfg(feature = "kube")]
 mod known_voters;
-mod mark;
 #[cfg(feature = "kube")]
 pub(crate) mod node;
 pub mod recover;

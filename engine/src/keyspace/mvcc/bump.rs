@@ -2,6 +2,9 @@
 
 use super::{Error, KeySpace, Record, is_readable_by_clients};
 
+/// No client can have seen a higher revision: a million writes a second take 280 years to reach it.
+pub(crate) const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
+
 /// Bumps are multiples of this, so that nodes with nearly the same inputs choose the same.
 pub(crate) const REVISION_BUMP_UNIT: u64 = 1_000_000_000;
 

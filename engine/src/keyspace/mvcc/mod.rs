@@ -31,7 +31,9 @@ mod versions;
 mod view;
 
 pub(crate) use abridged::ValueEncoding;
-pub(crate) use bump::{REVISION_BUMP_UNIT, ROUND_BUMP_UNIT, bump_past, is_round_bump};
+pub(crate) use bump::{
+    MAX_PLAUSIBLE_REVISION, REVISION_BUMP_UNIT, ROUND_BUMP_UNIT, bump_past, is_round_bump,
+};
 pub use cut::{Cut, CutSummary, Decision, LeaseOrphans, Orphan, Part, Prefixes};
 pub use diff::{Change, Diff, DiffCounts, Difference, Side};
 pub use error::Error;

@@ -10,7 +10,6 @@ use crate::{
         clock::Clock,
         member::{Opened, WalFacts},
         replay::RaftFiles,
-        timelines::Restore,
     },
     keyspace::mvcc::{Error, KeySpace, View},
     keyspace::schema::Store,
@@ -32,7 +31,7 @@ pub(super) fn origin_finding(
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
     // The checks of the db report what keeps this from reading it.
-    if let Ok(Some(restore)) = Restore::of(opened) {
+    if let Ok(Some(restore)) = opened.restore() {
         let message = format!("this cluster was restored {restore}");
         return Ok(Some(Finding::note(Code::Restored, Place::File, message)));
     }

@@ -18,8 +18,9 @@ use super::{
 };
 use crate::{
     base::time::Time,
-    input::member::{BackupFacts, BackupOrder, Opened, Options, is_clearly_later},
+    input::member::{Opened, Options},
     input::shelf::GeneratedName,
+    input::timelines::{BackupFacts, BackupOrder, is_clearly_later},
     input::timelines::{Restore, Timelines},
     recovery::input_index::PerInput,
 };

@@ -13,8 +13,8 @@ use super::{
     parts::{DbAndWal, InputWithDb, LedgerError, RecoveryInput},
     proof::{RecoveredPrefix, RecoveryEvidence},
     reason::LossCheckOutcome,
-    requests::MAX_PLAUSIBLE_REVISION,
 };
+use crate::keyspace::mvcc::MAX_PLAUSIBLE_REVISION;
 use crate::{
     base::{progress::Progress, source::Source},
     formats::pb::wire::EntryRef,

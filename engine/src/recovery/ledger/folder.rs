@@ -1,6 +1,7 @@
 //! Describes the other files in a folder of backups from which the caller has chosen one.
 
-use crate::input::{inventory::Entry, member::BackupFacts};
+use crate::input::inventory::Entry;
+use crate::input::timelines::BackupFacts;
 
 /// A file in a folder of backups that was not chosen for the recovery.
 #[derive(Clone, Debug)]

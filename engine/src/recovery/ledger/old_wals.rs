@@ -14,11 +14,11 @@ use super::{
     reason::WalEvidence,
     records::revision_before_round_bump,
     requests::{
-        MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_named_revision,
-        may_write_keys, revision_conditions,
+        RevisionCondition, deletes_key, highest_named_revision, may_write_keys, revision_conditions,
     },
     wal_match::{WalMatch, find_raft_index_of_revision, match_wal_with_db},
 };
+use crate::keyspace::mvcc::MAX_PLAUSIBLE_REVISION;
 use crate::{
     formats::pb::{
         kvpb::DeleteRangeRequest,

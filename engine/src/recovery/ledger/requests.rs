@@ -7,6 +7,7 @@ use crate::formats::pb::{
     txnpb::TxnRequest,
     wire::EntryRef,
 };
+use crate::keyspace::mvcc::MAX_PLAUSIBLE_REVISION;
 
 pub const NO_LEASE: i64 = 0;
 
@@ -62,9 +63,6 @@ pub fn revision_conditions(
         _ => None,
     })
 }
-
-/// No client can have seen a higher revision: a million writes a second take 280 years to reach it.
-pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
 
 /// The highest revision that a client has named in `wal`, in a compare or a compaction. It is 0 if
 /// there is none.

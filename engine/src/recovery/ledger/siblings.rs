@@ -11,10 +11,8 @@ use super::{
     parts::LedgerError,
     reason::LossCheckOutcome,
 };
-use crate::input::{
-    inventory::{Entry, EntryKind},
-    member::{BackupFacts, is_clearly_later},
-};
+use crate::input::inventory::{Entry, EntryKind};
+use crate::input::timelines::{BackupFacts, is_clearly_later};
 
 /// Whether a backup has a sample of the recovered data's puts.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! How the archiver runs of a continuous archive relate to the opened state.
 
+use crate::input::timelines::BackupFacts;
 use crate::input::{
     continuous::WalArchiverRun,
-    member::{BackupFacts, Opened, Options},
+    member::{Opened, Options},
 };
 
 impl Opened {
@@ -70,14 +71,9 @@ pub(super) fn is_followed_by_restore(
     let earlier_runs = runs.iter().filter(|run| run.timeline_number <= timeline);
     let earlier_bases = Vec::from_iter(earlier_runs.filter_map(first_base_of));
 
-    // A second restore of one backup begins at the same revision again. A machine that was set back
-    // seems to begin lower, because each start of etcd adds entries without a revision.
     let own_first_base =
         runs.iter().filter(|run| run.timeline_number == timeline).find_map(first_base_of);
-    let repeats_restore = next.shows_restore_since(&[])
-        && own_first_base
-            .is_some_and(|first| first.min_start_revision() <= next.min_start_revision());
-    repeats_restore || next.shows_restore_since(&Vec::from_iter(&earlier_bases))
+    next.follows_restore(own_first_base.as_ref(), &Vec::from_iter(&earlier_bases))
 }
 
 /// Describes the first base of `run` by its name, without opening it.

@@ -8,7 +8,8 @@ use crate::{
     error::Error,
     input::archive::is_local,
     input::in_place::StreamingScanNeeds,
-    input::member::{self, BackupFacts},
+    input::member::{self},
+    input::timelines::BackupFacts,
     jobs::{Input, ask_without_decompressing},
 };
 

@@ -7,8 +7,9 @@ use super::{Branch, Options, Outcome, request};
 use crate::{
     base::{ids::MemberId, time::Time},
     formats::pb::entry::Decoded,
+    formats::wal::EntryProposer,
     formats::wal::{self, At, Payload, SegmentName},
-    input::clock::{Bounds, EntryProposer, Processes},
+    input::clock::{Bounds, Processes},
 };
 
 /// Valid names for [`Options::types`]: types of records, and of requests in entries.

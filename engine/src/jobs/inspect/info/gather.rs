@@ -7,7 +7,6 @@ use crate::{
     error::{Error, ErrorKind},
     input::clock::{Bounds, Clock, Processes},
     input::member::{DbOnDisk, DbState, Options},
-    input::timelines::Restore,
     jobs::{Input, reading::wal_findings::unapplied_wal_finding},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
     keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
@@ -218,7 +217,7 @@ fn read_times(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
         info.findings.extend_from_slice(clock.findings());
         info.last_write = clock.written(info.revision);
         info.starts = clock.starts().to_vec();
-        info.restored = Restore::of(db.input)?;
+        info.restored = db.input.restore()?;
     }
     Ok(())
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use crate::{
     base::{ids::MemberId, progress::Progress},
     input::in_place::StreamingScanNeeds,
-    input::member::{self, BackupFacts, Opened, Options, SeriesGrouping, group_into_series},
+    input::member::{self, Opened, Options},
+    input::timelines::{BackupFacts, SeriesGrouping, group_into_series},
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{Store, members::members},
     recovery::diagnose::cluster::Examined,

@@ -13,8 +13,9 @@ use crate::{
     input::archive::{self, PackedTree, UnappliedSourceKind},
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory, Needs},
-    input::member::{BackupFacts, Opened, Options, set_times_from_paths},
+    input::member::{Opened, Options},
     input::shelf::NameHint,
+    input::timelines::{BackupFacts, set_times_from_paths},
     jobs::reading::sibling_backups,
     recovery::ledger::SkipCause,
 };

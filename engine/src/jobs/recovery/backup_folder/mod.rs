@@ -26,7 +26,8 @@ use crate::{
     error::Error,
     input::archive::PackedTree,
     input::inventory::{Entry, EntryKind},
-    input::member::{BackupFacts, Options},
+    input::member::Options,
+    input::timelines::BackupFacts,
     recovery::diagnose::cluster::Examined,
     recovery::ledger::{RevisionDropCause, SkipCause, UnchosenBackupFile, WhyNotChosen},
 };

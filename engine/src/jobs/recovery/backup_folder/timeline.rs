@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    input::member::BackupFacts,
     input::shelf::{Suspect, day_in_file_name},
+    input::timelines::BackupFacts,
     recovery::ledger::{RevisionDropCause, SkipCause, WhyNotChosen},
 };
 

@@ -60,7 +60,7 @@ pub use self::{
     stage::{Order, Staged},
     versions::Versions,
 };
-pub use super::mark::Mark;
+pub use crate::input::timelines::Mark;
 use crate::{
     base::staging::Owner, jobs::backup::node_files::NodeFiles, keyspace::schema::servers::Release,
 };

@@ -18,9 +18,10 @@ use crate::{
         ids::{ClusterId, MemberId},
         time::Time,
     },
+    formats::wal::EntryProposer,
     formats::{pb::wire::EntryRef, wal::Log},
     input::{
-        clock::{EntryProposer, Processes},
+        clock::Processes,
         datadir::{MemberFiles, raft_identity},
         member::{Options, is_recreated_wal},
     },

@@ -10,7 +10,7 @@ use crate::{
     },
     error::Error,
     input::member::Opened,
-    jobs::recovery::mark::Mark,
+    input::timelines::Mark,
     keyspace::{
         mvcc::REVISION_BUMP_UNIT,
         schema::{MetaRecords, Store},

@@ -13,20 +13,16 @@ use crate::{
     base::memory_watch::MemoryWatch,
     base::{progress::Progress, staging::parent, time::Time},
     error::{Error, Hint},
+    input::timelines::BackupFacts,
     input::{
-        member::{self, BackupFacts},
-        timelines::{
-            Timelines,
-            nearby::{self, NearbyMember},
-        },
+        member::nearby::{self, NearbyMember},
+        member::{self},
+        timelines::Timelines,
     },
     jobs::Input,
-    keyspace::mvcc::{REVISION_BUMP_UNIT, bump_past},
+    keyspace::mvcc::{MAX_PLAUSIBLE_REVISION, REVISION_BUMP_UNIT, bump_past},
     recovery::restore::{Plan, ServedRevision},
 };
-
-/// A higher revision is taken for damage. No bump leads that far.
-const MAX_PLAUSIBLE_REVISION: i64 = 1 << 56;
 
 /// The files of the member whose data dir a restore is going to replace.
 #[derive(Clone, Debug)]
@@ -186,8 +182,9 @@ impl Surroundings {
                     && nearby::is_readable_without_key(&facts.path, reading)
             });
             let is_wanted = |copy| to_read.contains(&copy);
-            model = MemoryWatch::default()
-                .during(|| model.after_reading_dbs(is_wanted, reading, progress));
+            model = MemoryWatch::default().during(|| {
+                model.after_reading_dbs(is_wanted, |copy| copy.read_db(reading, progress))
+            });
         }
         let (revision, copy) = highest(&model, model.likely_relatives(INPUT))?;
         Some((revision, model.copy(copy).clone()))

@@ -11,7 +11,7 @@ use crate::{
     base::{ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
     input::member,
-    input::member::may_share_members,
+    input::timelines::may_share_members,
     jobs::{
         Answered, Input, KeyName,
         backup::catalog::Bombs,

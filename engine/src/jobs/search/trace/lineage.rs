@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
-    input::member::{BackupFacts, SeriesGrouping, group_into_series},
     input::shelf::{GeneratedName, mask_varying_parts},
+    input::timelines::{BackupFacts, SeriesGrouping, group_into_series},
     jobs::keys::Which,
 };
 

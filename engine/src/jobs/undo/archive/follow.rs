@@ -9,7 +9,7 @@ use super::{clock::Clock, watch::Mark};
 use crate::{
     base::staging::IoError,
     error::{Cause, Error},
-    input::clock::RequestOrigin,
+    formats::wal::RequestOrigin,
     input::continuous::{ArchivedLogEnd, Committed, Tail, block::TimedRaftEntry},
     input::datadir::{RaftIdentity, raft_identity},
 };

@@ -13,8 +13,8 @@ use crate::{
         entry::Decoded,
         raftpb::{ConfChange, EntryType},
     },
+    formats::wal::RequestOrigin,
     formats::wal::{Log, LogEnd, LoggedEntry},
-    input::clock::RequestOrigin,
     input::replay::{
         Line, ReadSnapfile,
         membership::{Membership, Start},

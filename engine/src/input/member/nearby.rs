@@ -10,10 +10,11 @@ use std::{
 
 use crate::{
     base::{progress::Silent, staging::parent, time::Time},
+    input::timelines::BackupFacts,
     input::{
         archive::{Listed, Stored, is_encrypted, is_local},
         datadir::{self, MemberFiles},
-        member::{BackupFacts, Options, query_db, restored_cluster},
+        member::{Options, query_db, restored_cluster},
         shelf::{GeneratedName, has_non_backup_extension},
     },
 };
@@ -128,12 +129,5 @@ impl NearbyMember {
             from_db => from_db.or_else(from_wal).unwrap_or(unread),
         };
         Some(Self { facts, is_running: datadir::is_running(&files) == Some(true) })
-    }
-}
-
-impl BackupFacts {
-    /// Whether etcd has applied more than the entries of a restore, which add the members.
-    pub(crate) fn may_have_served(&self) -> bool {
-        self.index.is_none_or(|index| index > self.members.len() as u64)
     }
 }

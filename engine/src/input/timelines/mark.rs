@@ -57,7 +57,7 @@ impl Mark {
     /// Encodes this mark as the id of a cluster that follows the `old` one. The low bits of `salt`
     /// keep the ids of equal marks apart.
     #[cfg(any(feature = "kube", test))]
-    pub(super) fn id(self, old: Option<ClusterId>, salt: u64) -> ClusterId {
+    pub(crate) fn id(self, old: Option<ClusterId>, salt: u64) -> ClusterId {
         let payload = match self {
             Self::Recovered { index, term } => {
                 low_bits(index, RECOVERY_INDEX_BITS) << RECOVERY_INDEX_SHIFT

@@ -121,6 +121,18 @@ impl BackupFacts {
             .is_some_and(|highest_without_restore| start_revision > highest_without_restore)
     }
 
+    /// Like [`Self::shows_restore_since`], for the first copy of a raft log that is known to be new.
+    /// `previous_start` is the first copy of the log before it.
+    ///
+    /// A second restore of one backup begins at the same revision again. A machine that was set back
+    /// seems to begin lower, because each start of etcd adds entries without a revision.
+    pub fn follows_restore(&self, previous_start: Option<&Self>, earlier: &[&Self]) -> bool {
+        let repeats_restore = self.shows_restore_since(&[])
+            && previous_start
+                .is_some_and(|it| it.min_start_revision() <= self.min_start_revision());
+        repeats_restore || self.shows_restore_since(earlier)
+    }
+
     /// Returns the highest revision at which the raft log of this backup plausibly began.
     ///
     /// A restore keeps the revision and sets the index back to 1, so it raises the start by about
