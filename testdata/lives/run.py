@@ -7,8 +7,11 @@ import failpoints
 import incidents
 import outages
 import rollbacks
+import settings
 import statements
 from harness.campaign import main
 
 if __name__ == "__main__":
-    sys.exit(main([outages, statements, failpoints, incidents, damage, rollbacks]))
+    sys.exit(
+        main([outages, statements, failpoints, incidents, damage, rollbacks, settings])
+    )
