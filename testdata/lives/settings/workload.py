@@ -28,7 +28,7 @@ class Workload:
 
     def __init__(self, member: Member, seed: int, topics: tuple[str, ...]) -> None:
         self.member, self.root, self.topics = member, member.client, topics
-        self.rng = random.Random(seed)
+        self.rng, self.endings = random.Random(seed), random.Random(f"{seed} endings")
         self.requests = Requests(self.rng)
         # A JWT stays in use after a change of users, which makes it too old.
         self.tokens: dict[str, str] = {}
@@ -58,6 +58,13 @@ class Workload:
             step()
         if self.rng.random() < 0.8:
             self.disarm()
+        if "leases" in self.topics and self.endings.random() < 0.25:
+            # The next server of 3.4 applies the put again, and then finds the lease.
+            lease = self.endings.getrandbits(62)
+            self.send(
+                "kv/put", key=encoded("/a/late"), value=encoded("on"), lease=lease
+            )
+            self.send("lease/grant", ID=lease, TTL=LONG_TTLS[0])
 
     def send(self, path: str, user: str = "root", /, **body: Any) -> Json | None:
         """Returns `None` for a refusal."""
