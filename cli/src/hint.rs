@@ -21,6 +21,7 @@ pub fn advice(hint: Hint) -> String {
         Hint::WrongDigest => "use another backup, or add --skip-hash-check and review the objects before you apply them".to_owned(),
         Hint::SkipHashCheck => "pass --skip-hash-check to read it anyway".to_owned(),
         Hint::RecoverOrSkipHashCheck => "use `etcdsnap recover FILE`, which accepts db files, or pass --skip-hash-check".to_owned(),
+        Hint::ChooseCluster => "select one with --etcd-prefix".to_owned(),
         Hint::DataDirOrDbAlone => "restore the data dir to keep them, or the db alone to drop them. All members must restore the same data".to_owned(),
         Hint::DoctorOrDbAlone => "diagnose the data dir, or restore the db alone".to_owned(),
         Hint::DiskImage => "if this is a disk image, `etcdsnap salvage IMAGE --output NEW.db` extracts the keys from the image".to_owned(),

@@ -138,6 +138,8 @@ pub enum Hint {
     RecoverOrSkipHashCheck,
     /// The WAL beside this db has later writes: restore the data dir, or ask for the db alone.
     DataDirOrDbAlone,
+    /// Choose the key prefix of one Kubernetes cluster.
+    ChooseCluster,
     /// The WAL beside this db cannot be used: diagnose the data dir, or ask for the db alone.
     DoctorOrDbAlone,
     /// If the file is the image of a disk, salvage the pages in it.

@@ -253,7 +253,8 @@ pub fn kube_arguments(taken: &Taken, overwrite: bool) -> Option<Vec<OsString>> {
             _ if types.contains(',') || types.is_empty() => vec!["all", "-n", "NAMESPACE"],
             _ => vec![&types, "-A"],
         };
-    Some(selection.into_iter().chain(["--clean"]).map(OsString::from).collect())
+    let cluster = taken.prefix_among_clusters().into_iter().flat_map(|it| ["--etcd-prefix", it]);
+    Some(selection.into_iter().chain(cluster).chain(["--clean"]).map(OsString::from).collect())
 }
 
 /// Returns the flags that another command needs to open the same input.

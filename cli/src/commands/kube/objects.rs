@@ -101,7 +101,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
     if coverage.clusters.len() > 1 {
         let prefixes = short_list(&coverage.clusters, MAX_PREFIXES);
         context.warn(&format!(
-            "warning: {path}: the output combines the clusters under the prefixes {prefixes}; select one with --etcd-prefix"
+            "warning: {path}: the output may combine the clusters under the prefixes {prefixes}; select one with --etcd-prefix"
         ));
     }
     if !coverage.other_prefixes.is_empty() {

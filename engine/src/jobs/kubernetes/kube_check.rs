@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::progress::Progress,
-    error::{Cause, Error},
+    error::Error,
     jobs::{Answered, Closed, Sink, at::Reach},
     kubernetes::kube::{
         self, Encrypted, ObjectKey,
@@ -59,7 +59,8 @@ pub fn check(
     ask_checked_store(path, (options, &options.reading), false, progress, |store| {
         store.require_objects()?;
         store.require_namespace(options)?;
-        require_one_cluster(store).map_err(|error| error.at(path))?;
+        // Each cluster has its own definitions and encryption keys.
+        store.layout.of_one_cluster(None).map_err(|error| error.at(path))?;
 
         let finder = FlawFinder {
             resources: known_resources(store, encryption.as_ref())?,
@@ -84,15 +85,6 @@ pub fn check(
             decrypts_nothing: decrypted == 0 && undecrypted > 0,
         })
     })
-}
-
-/// Rejects a store with several clusters, because each has its own definitions and encryption keys.
-fn require_one_cluster(store: &Store<'_>) -> Result<(), Error> {
-    let [one, other, ..] = store.layout.coverage.clusters.as_slice() else { return Ok(()) };
-    let message = format!(
-        "found several clusters, including those under {one:?} and {other:?}: specify the prefix of one cluster"
-    );
-    Err(Error::new(Cause::Option(message.into())))
 }
 
 /// Returns the keys that name no object, but that an API server reads when it lists a resource.

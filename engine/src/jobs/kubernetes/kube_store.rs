@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path};
 use super::kube::Options;
 use crate::{
     base::parallel,
-    base::{progress::Progress, source::prefetch},
+    base::{finding::comma_list_up_to, progress::Progress, source::prefetch},
     error::{Cause, Error, Hint},
     input::member,
     jobs::{
@@ -46,6 +46,7 @@ impl<'k> Run<'k> {
 }
 
 /// The key prefixes and the keys below which a store has Kubernetes objects.
+#[derive(Clone)]
 pub(crate) struct Layout<'k> {
     pub(crate) prefixes: Prefixes,
     /// The keys of the objects to read, in order.
@@ -145,6 +146,37 @@ impl<'k> Layout<'k> {
         prefixes.into_iter().map(str::to_owned).collect()
     }
 
+    /// Returns the layout for a result that must not mix clusters, such as the input of kubectl. If
+    /// several clusters are read, it has the only one that contains `namespace`.
+    ///
+    /// # Errors
+    /// If the caller has to choose a cluster.
+    pub(crate) fn of_one_cluster(&self, namespace: Option<&str>) -> Result<Self, Error> {
+        let (clusters, mut layout) = (&self.coverage.clusters, self.clone());
+        if clusters.len() < 2 {
+            return Ok(layout);
+        }
+
+        let has_namespace = |cluster: &&String| {
+            let runs = self.runs.iter().filter(|run| run.prefix == *cluster);
+            runs.flat_map(|run| run.objects())
+                .any(|(_, key)| namespace.is_some_and(|name| key.belongs_to(name)))
+        };
+        let (wanted, others): (Vec<_>, Vec<_>) = clusters.iter().partition(has_namespace);
+        if wanted.len() != 1 {
+            let prefixes = clusters.iter().map(|prefix| format!("{prefix:?}"));
+            let message = format!(
+                "the input contains several clusters, under the prefixes {}",
+                comma_list_up_to(prefixes, MAX_LISTED_PREFIXES)
+            );
+            return Err(Error::new(Cause::Option(message.into())).hint(Hint::ChooseCluster));
+        }
+        others.into_iter().for_each(|prefix| layout.prefixes.skip(prefix));
+        layout.runs.retain(|run| layout.prefixes.reads(run.prefix));
+        layout.coverage.clusters = wanted.into_iter().cloned().collect();
+        Ok(layout)
+    }
+
     /// Rejects a store without objects to read.
     ///
     /// # Errors
@@ -235,6 +267,7 @@ fn discover_prefixes<'k>(
         // because each can cost a pass over a compressed snapshot.
         batch_size = MAX_VALUES_PER_BATCH.min(batch_size * 4);
         for (content, key) in classify(&keys)?.into_iter().zip(keys) {
+            let content = prefixes.owner(key, content);
             if let KeyContent::Below(prefix) = content {
                 prefixes.add(prefix);
             }
@@ -253,6 +286,20 @@ pub(crate) struct Store<'a> {
 }
 
 impl Store<'_> {
+    /// Asks `question` about one cluster if that `is_needed`. See [`Layout::of_one_cluster`].
+    pub(crate) fn ask_one_cluster<T>(
+        &self,
+        (is_needed, namespace): (bool, Option<&str>),
+        question: impl FnOnce(&Store<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if !is_needed {
+            return question(self);
+        }
+        let layout = self.layout.of_one_cluster(namespace);
+        let layout = &layout.map_err(|error| error.at(&self.input.located().path))?;
+        question(&Store { layout, ..*self })
+    }
+
     /// Rejects a store without objects to read.
     ///
     /// # Errors

@@ -68,6 +68,24 @@ impl Prefixes {
         found
     }
 
+    /// Decides whether the `content` of `key` belongs to an API server. A lookalike does if it lies
+    /// under the default prefix or a known one. The result is never a lookalike.
+    pub(crate) fn owner<'k>(&self, key: &[u8], content: KeyContent<'k>) -> KeyContent<'k> {
+        let KeyContent::Lookalike(prefix) = content else { return content };
+        let has_key =
+            |known: &str| key.strip_prefix(known.as_bytes()).is_some_and(|it| it.starts_with(b"/"));
+        if has_key(super::PREFIX) || self.known.keys().any(|known| has_key(known)) {
+            prefix.map_or(KeyContent::Stray, KeyContent::Below)
+        } else {
+            KeyContent::Other
+        }
+    }
+
+    /// Stops reading the objects below `prefix`.
+    pub(crate) fn skip(&mut self, prefix: &str) {
+        self.known.insert(prefix.to_owned(), false);
+    }
+
     /// Returns whether the objects below `prefix` are read.
     pub(crate) fn reads(&self, prefix: &str) -> bool {
         self.known.get(prefix) == Some(&true)
@@ -99,6 +117,9 @@ pub(crate) enum KeyContent<'k> {
     Below(&'k str),
     /// An object whose key shows no prefix.
     Stray,
+    /// JSON in the form of an object, with the prefix that its key shows. Other programs, such as
+    /// Calico, store that too, so [`Prefixes::owner`] decides.
+    Lookalike(Option<&'k str>),
     /// Something that is not an object.
     Other,
 }
@@ -125,7 +146,16 @@ impl<'k> KeyContent<'k> {
             }
             None => return Self::Other,
         };
-        prefix.map_or(Self::Stray, Self::Below)
+        // An API server ends its JSON with a newline.
+        let is_from_api_server = is_kubernetes_format
+            || prefix.is_some_and(|prefix| {
+                is_built_in(prefix, key) || !value.starts_with(b"{") || value.ends_with(b"\n")
+            });
+        match prefix {
+            _ if !is_from_api_server => Self::Lookalike(prefix),
+            Some(prefix) => Self::Below(prefix),
+            None => Self::Stray,
+        }
     }
 }
 
@@ -135,9 +165,11 @@ impl<'k> ObjectKey<'k> {
     /// no prefix, this assumes the default one.
     pub(crate) fn of_record(key: &'k [u8], value: &[u8]) -> Option<Self> {
         match KeyContent::of(key, value) {
-            KeyContent::Below(prefix) => Self::parse(prefix, key),
+            KeyContent::Below(prefix) | KeyContent::Lookalike(Some(prefix)) => {
+                Self::parse(prefix, key)
+            }
             KeyContent::Other if !is_built_in(super::PREFIX, key) => None,
-            KeyContent::Stray | KeyContent::Other => Self::parse(super::PREFIX, key),
+            _ => Self::parse(super::PREFIX, key),
         }
     }
 }
@@ -172,6 +204,7 @@ mod tests {
         let object = |api_version: &str, kind: &str, namespace: &str| {
             let metadata = json!({"name": "x", "namespace": namespace});
             json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}).to_string()
+                + "\n"
         };
         let encrypted = || "k8s:enc:aescbc:v1:1:…".to_owned();
         for (key, value, held) in [
@@ -188,7 +221,12 @@ mod tests {
             ("/b/secrets/pods/x", encrypted(), KeyContent::Below("/b")),
             ("/openshift.io/oauth/accesstokens/x", encrypted(), KeyContent::Below("/openshift.io")),
             ("/b/things/x", encrypted(), KeyContent::Stray),
-            ("/copies/x", object("v1", "Pod", "n"), KeyContent::Stray),
+            ("/copies/x", object("v1", "Pod", "n"), KeyContent::Lookalike(None)),
+            (
+                "/calico/projectcalico.org/ippools/x",
+                object("projectcalico.org/v3", "IPPool", "").trim_end().to_owned(),
+                KeyContent::Lookalike(Some("/calico")),
+            ),
             (
                 "/app/users/x",
                 r#"{"kind": "User", "apiVersion": "1"}"#.to_owned(),

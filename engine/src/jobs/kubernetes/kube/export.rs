@@ -144,30 +144,32 @@ fn write_tree(
 
     let exported =
         ask_checked_store(path, (options, &options.reading), clean, progress, |store| {
-            store.require_objects()?;
-            WantedObjects {
-                arguments: Vec::new(),
-                namespace: namespace.map(str::to_owned),
-                by_default: |_| true,
-            }
-            .limit_answer(store, options);
-            let (keys, restoring) = match namespace {
-                _ if clean => {
-                    let scope = Scope { namespace, requests: &[], matches: &|_| true };
-                    let (keys, restoring) =
-                        namespace::restorable(store, &scope, configuration, progress)?;
-                    (keys, Some(restoring))
+            store.ask_one_cluster((clean || namespace.is_some(), namespace), |store| {
+                store.require_objects()?;
+                WantedObjects {
+                    arguments: Vec::new(),
+                    namespace: namespace.map(str::to_owned),
+                    by_default: |_| true,
                 }
-                Some(name) => (namespace::namespace_keys(store, name)?, None),
-                None => (store.layout.objects().collect(), None),
-            };
-            // Each attempt to read the input writes its own tree. The tree of a failed attempt is
-            // removed.
-            let mut tree = Tree::new(&target, dry_run);
-            (tree.written.skipped, tree.written.restoring) =
-                (store.layout.coverage.skipped(), restoring);
-            render_to_sink(store.view, &keys, progress, render, &mut tree)?;
-            Ok(tree)
+                .limit_answer(store, options);
+                let (keys, restoring) = match namespace {
+                    _ if clean => {
+                        let scope = Scope { namespace, requests: &[], matches: &|_| true };
+                        let (keys, restoring) =
+                            namespace::restorable(store, &scope, configuration, progress)?;
+                        (keys, Some(restoring))
+                    }
+                    Some(name) => (namespace::namespace_keys(store, name)?, None),
+                    None => (store.layout.objects().collect(), None),
+                };
+                // Each attempt to read the input writes its own tree. The tree of a failed attempt is
+                // removed.
+                let mut tree = Tree::new(&target, dry_run);
+                (tree.written.skipped, tree.written.restoring) =
+                    (store.layout.coverage.skipped(), restoring);
+                render_to_sink(store.view, &keys, progress, render, &mut tree)?;
+                Ok(tree)
+            })
         })?;
 
     let Answered { answer: mut tree, committed, state } = exported;

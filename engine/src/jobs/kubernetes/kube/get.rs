@@ -179,6 +179,8 @@ pub fn get<S: Sink<Vec<u8>>>(
         })
     };
 
+    let one_cluster = (options.clean, options.namespace.as_deref());
+    let answer = |store: &Store<'_>| store.ask_one_cluster(one_cluster, answer);
     let store_options = (&options.objects, &reading);
     let searches_past = options.past && options.objects.revision != 0;
     match options.clean {

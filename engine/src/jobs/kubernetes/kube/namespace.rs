@@ -68,23 +68,19 @@ pub(super) type KeyPair<'k> = (&'k [u8], ObjectKey<'k>);
 /// Returns the keys of a namespace and of the objects in it.
 ///
 /// # Errors
-/// If there are none, or several clusters have the namespace.
+/// If there are none.
 pub(super) fn namespace_keys<'k>(
     store: &Store<'k>,
     namespace: &str,
 ) -> Result<Vec<KeyPair<'k>>, Error> {
     let objects = store.layout.objects().filter(|(_, key)| key.belongs_to(namespace));
     let keys: Vec<_> = objects.collect();
-    let message = match keys.iter().filter(|(_, key)| key.is_namespace()).count() {
-        _ if keys.is_empty() => format!(
-            "no namespace {namespace:?}: choose an older backup or revision, or look for deleted objects"
-        ),
-        0 | 1 => return Ok(keys),
-        _ => format!(
-            "several clusters contain the namespace {namespace:?}: choose one of the prefixes {:?}",
-            store.layout.coverage.clusters
-        ),
-    };
+    if !keys.is_empty() {
+        return Ok(keys);
+    }
+    let message = format!(
+        "no namespace {namespace:?}: choose an older backup or revision, or look for deleted objects"
+    );
     Err(Error::new(Cause::Option(message.into())).at(&store.input.located().path))
 }
 
@@ -102,7 +98,6 @@ impl Scope<'_> {
     /// Returns the keys in this scope, in the order in which their objects can be created. A
     /// namespace comes with the cluster-scoped objects that were requested explicitly.
     fn keys<'k>(&self, store: &Store<'k>) -> Result<Vec<KeyPair<'k>>, Error> {
-        let clusters = &store.layout.coverage.clusters;
         let mut keys = match self.namespace {
             Some(namespace) => {
                 let is_requested_extra = |key: &ObjectKey<'_>| {
@@ -113,14 +108,6 @@ impl Scope<'_> {
                 let mut keys = namespace_keys(store, namespace)?;
                 keys.extend(store.layout.objects().filter(|(_, key)| is_requested_extra(key)));
                 keys
-            }
-            None if clusters.len() > 1 => {
-                let message = format!(
-                    "the input contains several clusters: choose one of the prefixes {clusters:?}"
-                );
-                return Err(
-                    Error::new(Cause::Option(message.into())).at(&store.input.located().path)
-                );
             }
             None => store.layout.objects().collect(),
         };

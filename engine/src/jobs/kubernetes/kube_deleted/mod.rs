@@ -201,6 +201,10 @@ pub fn deleted<T: Send, S: Sink<T>>(
         .searching_wal_history_if(reports_coverage);
 
     let list = |store: &Store<'_>, sources: Sources<'_>, since: Option<(&Clock, i64)>| {
+        if options.clean {
+            // A deleted namespace does not show which cluster is meant.
+            sources.layout.of_one_cluster(None)?;
+        }
         let Store { input, space, view, layout } = *store;
         let (mut prefixes, mut prefixes_in_use) =
             (sources.layout.prefixes.clone(), sources.layout.prefixes_in_use());

@@ -5,6 +5,8 @@
 
 mod dump;
 mod logged;
+#[cfg(feature = "kube")]
+mod objects;
 mod quota;
 mod write;
 
@@ -123,6 +125,9 @@ pub struct Taken {
     /// Whether the input is a JSON dump whose large lease IDs look as if they were rounded to
     /// floats.
     has_rounded_leases: bool,
+    /// The prefixes of the Kubernetes clusters in the input, if it is a db.
+    #[cfg(feature = "kube")]
+    clusters: Vec<String>,
 }
 
 /// Verifies the input at `path`, and reads the keys. It may also be [a JSON dump](is_dump).
@@ -173,7 +178,13 @@ pub fn take(
             };
             puts.extend(options.which.has(kv.key).then(put));
         }
-        Ok(Taken { revision: Some(view.revision()), puts, ..Taken::default() })
+        Ok(Taken {
+            revision: Some(view.revision()),
+            puts,
+            #[cfg(feature = "kube")]
+            clusters: objects::cluster_prefixes(view.all_keys()),
+            ..Taken::default()
+        })
     })
 }
 
@@ -192,51 +203,6 @@ impl Taken {
     /// lease, so the server is never asked about it.
     fn is_rounded(&self, lease: i64) -> bool {
         self.has_rounded_leases && dump::is_too_large_for_float(lease)
-    }
-
-    /// Returns the keys that hold Kubernetes objects, with the object that each names. Objects that
-    /// bypass the API server skip admission and the allocation of addresses, and the garbage
-    /// collector may delete them again.
-    #[cfg(feature = "kube")]
-    pub fn objects(
-        &self,
-    ) -> impl Iterator<Item = (&[u8], Option<crate::kubernetes::kube::ObjectKey<'_>>)> {
-        use crate::kubernetes::kube::{KeyContent, ObjectKey, PREFIX};
-        let objects =
-            self.puts.iter().filter_map(|put| match KeyContent::of(&put.key, &put.value) {
-                KeyContent::Below(prefix) => Some((&*put.key, ObjectKey::parse(prefix, &put.key))),
-                KeyContent::Stray => Some((&*put.key, ObjectKey::parse(PREFIX, &put.key))),
-                KeyContent::Other => None,
-            });
-        objects.chain(
-            self.uncertain
-                .iter()
-                .filter_map(|key| Some((&**key, Some(ObjectKey::parse(PREFIX, key)?)))),
-        )
-    }
-
-    /// Refuses keys that belong to an API server. Call it before [`Taken::put_back`], which writes
-    /// any key.
-    ///
-    /// # Errors
-    /// With [`Hint::ApiServer`](crate::Hint::ApiServer), if there are [`Taken::objects`].
-    #[cfg(feature = "kube")]
-    pub fn require_no_objects(&self) -> Result<(), Error> {
-        use crate::{
-            base::{finding::counted, text::visible},
-            error::{Cause, Hint},
-        };
-        let mut objects = self.objects();
-        let Some((first, _)) = objects.next() else { return Ok(()) };
-        let keys = counted(
-            1 + objects.count() as u64,
-            "key contains a Kubernetes object",
-            "keys contain Kubernetes objects",
-        );
-        let why = format!("{keys}, such as {}", visible(first));
-        Err(Error::new(Cause::Option(why.into()))
-            .with_message_prefix("nothing was written")
-            .hint(Hint::ApiServer))
     }
 
     /// Writes the keys to `target`, and calls `done` for each.

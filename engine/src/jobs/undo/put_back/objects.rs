@@ -1,0 +1,64 @@
+//! Finds the keys that belong to a Kubernetes API server, which should write them itself.
+
+use super::Taken;
+use crate::{
+    base::{finding::counted, text::visible},
+    error::{Cause, Error, Hint},
+    kubernetes::kube::{KeyContent, ObjectKey, PREFIX, Prefixes},
+};
+
+pub(super) fn cluster_prefixes(keys: &[&[u8]]) -> Vec<String> {
+    let clusters = Prefixes::new(None).add_clusters(keys.iter().copied());
+    clusters.into_iter().map(str::to_owned).collect()
+}
+
+impl Taken {
+    /// Returns the keys that hold Kubernetes objects, with the object that each names. Objects that
+    /// bypass the API server skip admission and the allocation of addresses, and the garbage
+    /// collector may delete them again.
+    pub fn objects(&self) -> impl Iterator<Item = (&[u8], Option<ObjectKey<'_>>)> {
+        let mut prefixes = Prefixes::new(None);
+        self.clusters.iter().for_each(|prefix| prefixes.add(prefix));
+        prefixes.add_clusters(self.puts.iter().map(|put| &*put.key));
+
+        let objects = self.puts.iter().filter_map(move |put| {
+            let prefix = match prefixes.owner(&put.key, KeyContent::of(&put.key, &put.value)) {
+                KeyContent::Below(prefix) => prefix,
+                KeyContent::Stray => PREFIX,
+                KeyContent::Lookalike(_) | KeyContent::Other => return None,
+            };
+            Some((&*put.key, ObjectKey::parse(prefix, &put.key)))
+        });
+        let uncertain = self.uncertain.iter();
+        objects
+            .chain(uncertain.filter_map(|key| Some((&**key, Some(ObjectKey::parse(PREFIX, key)?)))))
+    }
+
+    /// If the input has several clusters, returns the prefix of the one that has all
+    /// [`Taken::objects`].
+    pub fn prefix_among_clusters(&self) -> Option<&str> {
+        let has_all = |prefix: &&String| {
+            self.objects().all(|(key, _)| key.starts_with(format!("{prefix}/").as_bytes()))
+        };
+        self.clusters.iter().rfind(has_all).filter(|_| self.clusters.len() > 1).map(String::as_str)
+    }
+
+    /// Refuses keys that belong to an API server. Call it before [`Taken::put_back`], which writes
+    /// any key.
+    ///
+    /// # Errors
+    /// With [`Hint::ApiServer`], if there are [`Taken::objects`].
+    pub fn require_no_objects(&self) -> Result<(), Error> {
+        let mut objects = self.objects();
+        let Some((first, _)) = objects.next() else { return Ok(()) };
+        let keys = counted(
+            1 + objects.count() as u64,
+            "key contains a Kubernetes object",
+            "keys contain Kubernetes objects",
+        );
+        let why = format!("{keys}, such as {}", visible(first));
+        Err(Error::new(Cause::Option(why.into()))
+            .with_message_prefix("nothing was written")
+            .hint(Hint::ApiServer))
+    }
+}
