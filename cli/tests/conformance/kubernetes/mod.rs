@@ -10,6 +10,7 @@ pub mod kube_releases;
 pub mod kube_stores;
 pub mod kube_text;
 pub mod reapplied;
+pub mod tenants;
 pub mod undeleted;
 
 use crate::support::suite::Suite;
@@ -23,6 +24,7 @@ pub fn trials(suite: &mut Suite) {
     reapplied::trials(suite);
     kube_releases::trials(suite);
     kube_stores::trials(suite);
+    tenants::trials(suite);
     kube_answers::trials(suite);
     kube_calls::trials(suite);
     kube_check::trials(suite);

@@ -55,7 +55,7 @@ impl<'a> Stored<'a> {
 }
 
 /// Returns whether `value` has the prefix that KEP-6264 proposes for compressed objects.
-pub(super) fn is_compressed(value: &[u8]) -> bool {
+pub(crate) fn is_compressed(value: &[u8]) -> bool {
     value.starts_with(b"\0k8s")
 }
 

@@ -39,6 +39,8 @@ pub mod view;
 pub(crate) use crd::DEFINED_RESOURCE;
 #[cfg(feature = "testkit")]
 pub use encode::Version;
+#[cfg(feature = "search")]
+pub(crate) use envelope::is_compressed;
 pub use envelope::{Encrypted, Stored};
 pub use error::Error;
 pub use key::ObjectKey;

@@ -5,6 +5,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::{ParserBuilder, hir::Hir};
 
 use super::{encoded, loose, packed::Packing, pasted};
+use crate::kubernetes::kube::is_compressed;
 use crate::kubernetes::kube::{Stored, field_names};
 
 /// In protobuf, the kind of a core object ends within so many bytes.
@@ -94,7 +95,7 @@ impl Pattern {
                 self.needs_decoding || has(head, "Secret") || has(head, "ConfigMap")
             }
             Stored::Json(_) => has(value, "\"Secret\"") || has(value, "\"binaryData\""),
-            Stored::Other(_) => Packing::of(value).is_some(),
+            Stored::Other(_) => Packing::of(value).is_some() || is_compressed(value),
         };
         // The slowest test comes first, because it hides the wait for the memory.
         is_opaque

@@ -178,7 +178,10 @@ impl<'w> Walk<'w> {
                 self.search_value(object.json());
             }
             // A damaged object still has its texts.
-            Err(_) => self.in_step("value", |walk| {
+            Err(error) => self.in_step("value", |walk| {
+                if kube::is_compressed(value) {
+                    walk.note_unopened(error);
+                }
                 let is_object = !matches!(Stored::of(value), Stored::Other(_));
                 let head = value.get(..HEAD_BYTES).unwrap_or(value);
                 walk.scope.is_secret |= is_object && memmem::find(head, b"Secret").is_some();

@@ -55,7 +55,7 @@ pub struct Options {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Match {
-    /// The key; `None` for [`Place::OtherBytes`].
+    /// The key. For [`Place::OtherBytes`], it is that of a damaged record, or `None`.
     #[serde(flatten)]
     pub key: Option<KeyName>,
     /// The Kubernetes object, if the key names one.

@@ -26,7 +26,7 @@ use crate::{
     input::archive::{FORMAT_DETECTION_BYTES, is_database},
     input::datadir::{MemberFiles, foreign},
     input::inventory::{Entry, EntryKind},
-    input::member::DbState,
+    input::member::{Base, DbState},
     input::wal_changes::{WalChanges, WriteKind, named_keys, operations},
     jobs::{Input, forensics::carve, reading::input::file_changed_error},
     keyspace::{
@@ -110,12 +110,21 @@ pub(super) fn search(
     let segments = files.into_iter().flat_map(|files| &files.segments);
     let segment_numbers: BTreeMap<&PathBuf, u32> =
         segments.map(|(_, path)| path).zip(0..).collect();
+    let is_rebuilt = input.db_state() == Some(DbState::Damaged)
+        && input
+            .wal_replay()
+            .is_some_and(|it| it.base == Base::Empty && it.has_applied_whole_wal());
     for path in paths.iter().filter(|path| seen.insert(*path)) {
         match input.open_member_file(path, finder.options.reading.access) {
             Ok(source) => {
                 let segment = segment_numbers.get(path).map(|number| (&changes, *number));
-                FileSearch { segment, ..FileSearch::new(finder, space, path, source.bytes()) }
-                    .search(report)?;
+                let is_replaced_db = is_rebuilt && files.is_some_and(|files| files.db == *path);
+                FileSearch {
+                    segment,
+                    is_replaced_db,
+                    ..FileSearch::new(finder, space, path, source.bytes())
+                }
+                .search(report)?;
                 source.check().map_err(|error| file_changed_error(path, error))?;
             }
             Err(error) => report.add_unopened(&format!("{:?}", Error::new(error)), 1, None),
@@ -132,6 +141,8 @@ struct FileSearch<'f> {
     bytes: &'f [u8],
     /// For a segment of the member's WAL, the requests of that WAL and the number of the segment.
     segment: Option<(&'f WalChanges<'f>, u32)>,
+    /// Whether this is a damaged db in whose place the key space was rebuilt from the WAL.
+    is_replaced_db: bool,
     /// The byte ranges of the keys and values that were recognised. The raw search leaves them out.
     covered: Vec<Range<usize>>,
 }
@@ -144,6 +155,7 @@ impl<'f> FileSearch<'f> {
             name: path.display().to_string(),
             bytes,
             segment: None,
+            is_replaced_db: false,
             covered: Vec::new(),
         }
     }
@@ -235,9 +247,15 @@ impl<'f> FileSearch<'f> {
             return None;
         }
 
-        let location = Location {
-            revision: Some(record_key.revision.main),
-            ..self.location_of(place, message)
+        // A put repeats its revision, and a rebuilt key space has every uncompacted record.
+        let revision = record_key.revision.main;
+        let repeated = KeyValueRef::decode(message).map_or(revision, |kv| kv.mod_revision);
+        let is_damaged = (!record_key.tombstone && repeated != revision)
+            || (self.is_replaced_db && revision > self.space.compact_revision());
+        let location = if is_damaged {
+            self.location_of(Place::OtherBytes, message)
+        } else {
+            Location { revision: Some(revision), ..self.location_of(place, message) }
         };
         let mut result = self.finder.search_record(key, value, location)?;
         // A copy whose end is overwritten cannot be opened, but its original was.
