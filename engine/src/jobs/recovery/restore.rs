@@ -205,7 +205,7 @@ pub(super) fn restore_with_adjusted_plan(
 
     let result = Input::open_and_run_once(path, &reading, progress, |input| {
         input.require_complete_and_consistent(&options.reading, progress)?;
-        lone_file::refuse_unsafe_file(input, options, progress)?;
+        lone_file::refuse_unsafe_file(input, &plan, options, progress)?;
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 
         // An unpacked input may become the new db, so it is read first.
@@ -282,7 +282,8 @@ fn reading_options(plan: &Plan, options: &Options) -> member::Options {
     };
 
     let revision = plan.contents.revision.unwrap_or_default();
-    options.reading.at_revision(revision).with_needed_content(needed_content)
+    let reading = options.reading.at_revision(revision).with_needed_content(needed_content);
+    if lone_file::may_apply_adjacent_wal(plan) { reading.with_adjacent_wal() } else { reading }
 }
 
 fn add_input_findings(

@@ -1,5 +1,5 @@
-//! Refuses to restore a single file that may lack writes, or in which a changed value would go
-//! unnoticed.
+//! Decides how to restore a single file, which may lack the writes in a WAL beside it, or have a
+//! changed value that no checksum reveals.
 
 use std::path::Path;
 
@@ -12,13 +12,22 @@ use crate::{
         Input, StateRead, ask,
         writing::{scratch, verified},
     },
-    recovery::ledger::is_write,
+    recovery::{ledger::is_write, restore::Plan},
 };
+
+/// Whether the path of a member's db stands for the db with its WAL.
+///
+/// Other nodes may be restoring a copy of the db alone, and members that start with different data
+/// never converge. Without a token, the cluster id depends on the data and keeps them apart.
+pub(super) fn may_apply_adjacent_wal(plan: &Plan) -> bool {
+    plan.derives_id || plan.members.len() == plan.cluster.members.len()
+}
 
 /// Fails if `input` is a single db file that is behind the WAL beside it, or that has no checksum.
 /// Every input that is more than one file, such as a data dir or a series of backups, passes.
 pub(super) fn refuse_unsafe_file(
     input: &Input,
+    plan: &Plan,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
@@ -29,7 +38,8 @@ pub(super) fn refuse_unsafe_file(
 
     // A file that is no database, or whose given WAL does not fit, has a more useful error.
     input.db()?;
-    if StateRead::of(input, &options.reading).db_alone && !options.reading.no_wal {
+    let is_wal_ignored = !options.reading.no_wal && !may_apply_adjacent_wal(plan);
+    if is_wal_ignored && StateRead::of(input, &options.reading).db_alone {
         refuse_stale_db(&located.path, &options.reading, progress)?;
     }
     if !options.skip_hash_check {
@@ -39,9 +49,6 @@ pub(super) fn refuse_unsafe_file(
 }
 
 /// Fails if the WAL beside `db` has, or may have, later writes.
-///
-/// Unlike a read, a restore must not apply that WAL unasked. Other nodes may be restoring a copy of
-/// the db alone, and members that start with different data never converge.
 fn refuse_stale_db(
     db: &Path,
     reading: &member::Options,
