@@ -681,8 +681,9 @@ mod guard {
         let _refused = unsafe { rustix::mm::madvise(start, offset_in_page + bytes.len(), advice) };
     }
 
-    /// How many files can be mapped at the same time.
-    const SLOTS: usize = 1024;
+    /// How many files can be mapped at the same time. This is half of the maps that Linux allows a
+    /// process by default, and enough for 2 TB of WAL segments.
+    const SLOTS: usize = 32_768;
 
     /// What the handler knows about one map. Writers hold [`TABLE_LOCK`]; the handler reads it
     /// without a lock.
@@ -704,7 +705,8 @@ mod guard {
             version: AtomicUsize::new(0),
             start: AtomicUsize::new(0),
             end: AtomicUsize::new(0),
-            fault: AtomicUsize::new(usize::MAX),
+            // `Slot::set` sets it. With zeros, the unused slots take no memory.
+            fault: AtomicUsize::new(0),
         }
     }; SLOTS];
     static TABLE_LOCK: Mutex<()> = Mutex::new(());

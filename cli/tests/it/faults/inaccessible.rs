@@ -49,3 +49,22 @@ fn an_inaccessible_recipient_is_explained_without_its_name() {
     assert!(error.contains("closed/") && error.contains("Permission denied"), "{error}");
     assert!(!error.contains("maybe-a-secret"), "{error}");
 }
+
+#[test]
+fn an_unreadable_old_backup_is_kept_under_another_name() {
+    let dir = unpack("clean-36");
+    let dir = dir.path();
+    copy_etcdsnap(&dir.join("etcdsnap"));
+    fs::write(dir.join("last.db"), "saved by root").unwrap();
+    set_mode(dir, 0o777);
+    set_mode(&dir.join("snapshot.db"), 0o644);
+    set_mode(&dir.join("last.db"), 0);
+
+    let script = format!("{} ./etcdsnap save snapshot.db last.db", unprivileged_prefix().join(" "));
+    let output = guarded_command("sh").args(["-c", &script]).current_dir(dir).output().unwrap();
+
+    assert!(output.status.success(), "{output:?}");
+    set_mode(&dir.join("last.kept-unknown.db"), 0o600);
+    assert_eq!(fs::read(dir.join("last.kept-unknown.db")).unwrap(), b"saved by root");
+    assert_eq!(fs::read(dir.join("last.db")).unwrap(), fs::read(dir.join("snapshot.db")).unwrap());
+}

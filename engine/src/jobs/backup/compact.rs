@@ -11,7 +11,7 @@ use crate::{
     base::staging::{Filesystem, Space, Target},
     error::{Error, Hint},
     formats::bolt::Db,
-    input::datadir::Kind,
+    input::datadir::{Kind, dir_with_wal_of},
     input::member::{self, Committed},
     jobs::{
         Input, Output, Planned, Removed, StateRead, at,
@@ -49,7 +49,7 @@ pub struct Compacted {
     /// The output file.
     #[serde(flatten)]
     pub output: Output,
-    /// What the file is: a snapshot if the input is one, otherwise a db.
+    /// What the file is: a db if the input is a db file, and otherwise a snapshot.
     pub kind: Kind,
     /// Length in bytes.
     pub bytes: u64,
@@ -111,7 +111,10 @@ fn compact_locally(
     let (reading, _) = at::resolve(path, &options.reading, 0, at::Reach::Db, progress)?;
     let options = &Options { reading, ..options.clone() };
     Input::open_and_run_once(path, &options.reading.with_adjacent_wal(), progress, |input| {
-        compact_input(input, out, &target, stream, options, progress)
+        // The state of a data dir is a backup, which needs a checksum to be restored.
+        let is_data_dir = input.is_from_member_dir() && dir_with_wal_of(path).is_none();
+        let form = if is_data_dir || input.is_snapshot() { Form::Snapshot } else { Form::Db };
+        compact_input(input, (out, form), &target, stream, options, progress)
     })
 }
 
@@ -119,7 +122,7 @@ fn compact_locally(
 /// target if that is a stream.
 fn compact_input(
     input: &Input,
-    out: &Path,
+    (out, form): (&Path, Form),
     target: &Target,
     stream: Option<File>,
     options: &Options,
@@ -128,7 +131,7 @@ fn compact_input(
     input.require_complete_and_consistent(&options.reading, progress)?;
     input.require_acceptable_copy(&options.reading)?;
     let input = &input.at_moment(&options.reading, progress)?;
-    if !input.is_snapshot() {
+    if form == Form::Db {
         let file = target.require_file();
         file.map_err(|error| Error::new(error).hint(Hint::SaveIntoStream))?;
     }
@@ -137,7 +140,9 @@ fn compact_input(
     let source_bytes = input.db()?.size_bytes();
     let output = Output::new(target, options.dry_run);
     let ((written, verification), kept_backup) = Replacement::of(input, None, &options.reading)
-        .write(&output, progress, || verify_and_write(input, target, stream, options, progress))?;
+        .write(&output, progress, || {
+            verify_and_write(input, form, target, stream, options, progress)
+        })?;
 
     let files = vec![(out.to_path_buf(), written.bytes)];
     let planned = Planned::new(files, Space::of(filesystem.iter().map(|fs| (fs, written.bytes))));
@@ -148,7 +153,7 @@ fn compact_input(
     }
     Ok(Compacted {
         output: Output { kept_backup, ..output },
-        kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
+        kind: if form == Form::Snapshot { Kind::Snapshot } else { Kind::Db },
         bytes: written.bytes,
         digest: written.digest,
         source_bytes,
@@ -168,6 +173,7 @@ fn compact_input(
 /// Verifies `input` and, unless this is a dry run, writes the file or `stream`.
 fn verify_and_write(
     input: &Input,
+    form: Form,
     target: &Target,
     stream: Option<File>,
     options: &Options,
@@ -194,7 +200,6 @@ fn verify_and_write(
         Err(error) => return Err(error.into()),
     };
     let rewrite = prepare_rewrite(db, &space, options.revision, progress)?;
-    let form = if input.is_snapshot() { Form::Snapshot } else { Form::Db };
     let read_back = if options.read_back { ReadBack::All } else { ReadBack::Ends };
     let write = |progress: &dyn Progress| {
         snapshot::compact_file(&rewrite, form, target.given(), read_back, progress)

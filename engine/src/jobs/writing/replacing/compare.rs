@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{
     Flaw, Standing,
     keep::OldBackup,
-    kinds::{Content, ExistingFile},
+    kinds::{Content, ExistingFile, is_forbidden},
 };
 use crate::{
     base::{
@@ -166,6 +166,16 @@ impl<'r> Replacement<'r> {
         backup: &OldBackup<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<KeptBackup>, Error> {
+        if is_forbidden(file) {
+            return Ok(Some(KeptBackup {
+                path: backup.unused_kept_path(None),
+                revision: None,
+                reason: KeepReason::UnknownRevision,
+                explanation:
+                    "this user cannot read the existing file, so it may be a better backup"
+                        .to_owned(),
+            }));
+        }
         let existing = ExistingFile::read(file)?.filter(|it| it.content == Content::Backup);
         let Some(existing) = existing else { return Ok(None) };
         let refusal =

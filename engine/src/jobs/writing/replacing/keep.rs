@@ -7,6 +7,7 @@ use std::{
     time::SystemTime,
 };
 
+use super::kinds::is_forbidden;
 use crate::{
     base::{
         os::MetadataExt as _,
@@ -47,6 +48,8 @@ impl<'o> OldBackup<'o> {
     /// Links or copies the backup and its bundle to the names for `kept`, and then calls `replace`.
     /// If that fails without replacing the backup, the new names are removed again. Otherwise an
     /// old bundle that `replace` left in place is removed.
+    ///
+    /// A file that this user may neither link nor read is renamed instead.
     pub fn keep_as<T>(
         &self,
         kept: &Path,
@@ -58,6 +61,15 @@ impl<'o> OldBackup<'o> {
         })?;
 
         let replaced = replace();
+        if replaced.is_err() {
+            // A file that was renamed gets its name back. If that fails, it stays under the new one.
+            let names = [(kept, self.file), (&node_files_path_of(kept), self.bundle)];
+            for (new, old) in names.into_iter().filter(|(_, old)| old.symlink_metadata().is_err()) {
+                if fs::rename(new, old).is_err() && new.exists() {
+                    return replaced;
+                }
+            }
+        }
         if replaced.is_err() && FileStamp::of(self.file) == file_before {
             // Nothing was replaced. A second name that stays does no harm.
             let _ignored = [kept, &node_files_path_of(kept)].map(fs::remove_file);
@@ -103,6 +115,9 @@ fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error
 fn link_or_copy(source: &Path, target: &Path) -> Result<(), Error> {
     if fs::hard_link(source, target).is_ok() {
         return Ok(());
+    }
+    if is_forbidden(source) && target.symlink_metadata().is_err() {
+        return Ok(fs::rename(source, target).map_err(IoError::at("rename", source))?);
     }
 
     let stage = Stage::file(target)?;

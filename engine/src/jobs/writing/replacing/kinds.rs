@@ -10,8 +10,9 @@ use crate::{
     base::{edited, os::SystemFault, progress::Silent, staging::IoError},
     error::Error,
     input::{
-        archive::{FORMAT_DETECTION_BYTES, Holds, Unpacking},
+        archive::{FORMAT_DETECTION_BYTES, Holds, Unpacking, is_encrypted},
         datadir::data_dir_of,
+        inventory::is_db_from_leader,
         member,
         shelf::{is_node_files_path, original_path_of_kept},
     },
@@ -158,6 +159,10 @@ pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
     if path.canonicalize().is_ok_and(|file| original_path_of_kept(&file).is_some()) {
         return refuse("this backup was kept when another one took its name");
     }
+    if kind == OutputKind::Backup && is_forbidden(path) {
+        // `Replacement` keeps the file under another name.
+        return Ok(());
+    }
     let Some(ExistingFile { content, head }) = ExistingFile::read(path)? else { return Ok(()) };
 
     let is_database =
@@ -191,11 +196,32 @@ pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
     ))
 }
 
-/// Whether an existing file is in the `snap` or `wal` directory of a member.
+/// Whether this user may not read the file at `path`, as after a run by root.
+pub(super) fn is_forbidden(path: &Path) -> bool {
+    read_head(path).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
+/// Whether an existing file is in the `snap` or `wal` directory of a member, and is no backup that
+/// somebody has saved there.
 fn belongs_to_member(file: &Path) -> bool {
     let is_snap_or_wal = |dir: &Path| dir.ends_with("snap") || dir.ends_with("wal");
     file.canonicalize().is_ok_and(|file| file.parent().is_some_and(is_snap_or_wal))
         && data_dir_of(file).is_some()
+        && !is_saved_backup(file)
+}
+
+/// Whether `file` is encrypted, or is a snapshot with a correct checksum. etcd may be using such a
+/// snapshot if it was copied to `db`, or if a leader has sent it.
+fn is_saved_backup(file: &Path) -> bool {
+    let has_correct_checksum = || {
+        let input = Input::open(file, &member::Options::default(), &Silent).ok()?;
+        Some(input.is_snapshot() && input.checksum_damage(&Silent).ok()?.is_none())
+    };
+    let is_db =
+        file.canonicalize().is_ok_and(|file| file.ends_with("db") || is_db_from_leader(&file));
+    !is_db
+        && (read_head(file).is_ok_and(|head| is_encrypted(&head))
+            || has_correct_checksum() == Some(true))
 }
 
 /// Whether `path` is a snapshot that no server wrote: it has neither a consistent index nor
