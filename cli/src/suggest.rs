@@ -66,6 +66,9 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         }
         Hint::RecoverFolder if makes_a_copy => recover_request(&request, request.operands.first()?),
         Hint::RecoverFolder => Request::new("doctor", &request.operands).keeping(&request, &[]),
+        Hint::RecoverOrSkipHashCheck => {
+            with_default_member(recover_request(&request, engine_error?.path()?))
+        }
         _ => recover_request(&request, engine_error?.path()?),
     };
     Some(next.unconfirmed().to_string())
@@ -187,6 +190,19 @@ fn recover_request(request: &Request, path: &Path) -> Request {
     } else {
         next.with("--all-members", "recovered")
     }
+}
+
+/// Makes `recover` write the one member that `restore --data-dir` writes by default. On its own,
+/// `recover` keeps the old members, and a db alone does not show which of them it belongs to.
+fn with_default_member(recover: Request) -> Request {
+    if !recover.has("--data-dir") || recover.has("--name") || recover.has("--manifest") {
+        return recover;
+    }
+    let with_name = recover.with("--name", "default");
+    if with_name.has("--initial-cluster") {
+        return with_name;
+    }
+    with_name.with("--initial-cluster", "default=http://localhost:2380")
 }
 
 /// Returns this command line with one node's `flags` instead of `--plan-from`. It is never a dry

@@ -11,7 +11,10 @@ use super::{
     cobra::respelled,
     documented,
     line::Line,
-    mistakes::{misplaced_secret, missing_kube_input, misunderstanding, with_one_dash, with_tips},
+    mistakes::{
+        input_after_key, misplaced_secret, missing_kube_input, misunderstanding, with_one_dash,
+        with_tips,
+    },
     overview::{Wrap, grouped},
     secrets,
     summary::summary,
@@ -67,7 +70,9 @@ fn refuse_misreading(words: &[OsString]) -> Result<(), Error> {
 /// takes the second word of `auth status` for a path. Call this only after the command has failed.
 pub fn tip_after_failure() -> Option<String> {
     with_line(&Vec::from_iter(env::args_os()), |line| {
-        misunderstanding(line).or_else(|| missing_kube_input(line))
+        misunderstanding(line)
+            .or_else(|| missing_kube_input(line))
+            .or_else(|| input_after_key(line))
     })
 }
 

@@ -389,7 +389,10 @@ fn handshake_error(
 }
 
 fn snapshot_error(status: &Status) -> anyhow::Error {
-    status_error(status, "taking a snapshot requires a user with the root role")
+    status_error(
+        status,
+        "on the member's machine, `etcdsnap save DATA-DIR FILE` needs no user, but a snapshot from the server requires a user with the root role",
+    )
 }
 
 /// Converts a gRPC status into an error, which is a [`Failure::Broken`] if another attempt may

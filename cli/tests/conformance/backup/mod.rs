@@ -12,6 +12,7 @@ pub mod live;
 pub mod live_flags;
 pub mod one_pass;
 pub mod one_pass_restore;
+pub mod ordinary;
 pub mod packings;
 pub mod peer_port;
 pub mod plaintext;
@@ -29,6 +30,7 @@ use crate::support::suite::Suite;
 
 pub fn trials(suite: &mut Suite) {
     saving::trials(suite);
+    ordinary::trials(suite);
     compacted::trials(suite);
     damage::trials(suite);
     written::trials(suite);

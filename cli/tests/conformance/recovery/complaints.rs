@@ -54,6 +54,8 @@ const OBJECTS: [(&str, &[u8]); 5] = [
     ("object-undecodable", b"k8s\x01\n\x0c\n\x02v1\x12\x06Secret\x12\0"),
 ];
 
+const TOKEN: &str = "token-signature";
+
 /// What the words in capitals are in a scene.
 const WORDS: [(&str, &str); 7] = [
     (" OTHER-DATA-DIRS", ""),
@@ -67,7 +69,11 @@ const WORDS: [(&str, &str); 7] = [
 
 /// The messages that are tested here.
 pub fn ids() -> impl Iterator<Item = &'static str> {
-    SCENES.iter().flat_map(|(_, ids)| ids.split(' ')).chain(OBJECTS.map(|(id, _)| id))
+    SCENES
+        .iter()
+        .flat_map(|(_, ids)| ids.split(' '))
+        .chain(OBJECTS.map(|(id, _)| id))
+        .chain([TOKEN])
 }
 
 pub fn trials(suite: &mut Suite) {
@@ -82,8 +88,9 @@ pub fn trials(suite: &mut Suite) {
         suite.add(name("a_bad_backup_stops_no_server"), needs(), move |dir| bad_backups(dir, line));
         suite.add(name("a_healthy_log_has_no_cause"), needs(), move |dir| healthy(dir, line));
     }
-    let needs = Needs::lines(&[Line::V36]).and_kube().and_tools(&["openssl"]);
-    suite.add("complaints::kube_check_names_the_object_that_kubectl_cannot_get", needs, objects);
+    let needs = || Needs::lines(&[Line::V36]).and_kube().and_tools(&["openssl"]);
+    suite.add("complaints::an_api_server_with_a_new_key_rejects_old_tokens", needs(), token);
+    suite.add("complaints::kube_check_names_the_object_that_kubectl_cannot_get", needs(), objects);
 }
 
 /// The commands of a message, as a script. Exit code 1 of `doctor` is a diagnosis.
@@ -188,4 +195,22 @@ fn objects(dir: &Path) -> Result<()> {
         last = id;
     }
     Ok(())
+}
+
+fn token(dir: &Path) -> Result<()> {
+    let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": [{"identity": {}}]}]});
+    std::fs::write(dir.join("encryption.json"), file.to_string())?;
+    let etcd = Member::start(Spec::single(Line::V36, &dir.join("data"), &free_url()?))?;
+    // Each start generates a new signing key.
+    let start = || Cluster::with_flags(dir, &etcd.client_url, &[LOOPBACK_SERVICES]);
+    let cluster = start()?;
+    cluster.kubectl(&["create", "serviceaccount", "app"])?;
+    let token = cluster.kubectl(&["create", "token", "app"])?;
+    drop(cluster);
+
+    let (desk, cluster) = (Desk::new(dir), start()?);
+    ensure!(cluster.kubectl(&["--token", token.trim(), "get", "--raw", "/api"]).is_err());
+    desk.ok("grep 'Unable to authenticate' apiserver.log > said")?;
+    explained(&desk, TOKEN, true).map(drop)
 }
