@@ -300,9 +300,7 @@ pub mod replay {
 /// Pass the [`Options`](restore::Options) to [`Reader::restore`] or to [`jobs::restore`].
 pub mod restore {
     pub use crate::base::url::{UrlError, UrlReason};
-    pub use crate::recovery::restore::{
-        Contents, Error, IdentityError, Member, Options, ReleaseLine, Target,
-    };
+    pub use crate::recovery::restore::{Contents, Error, IdentityError, Member, Options, Target};
 }
 
 /// Writes a new db that has only full pages and the selected records.

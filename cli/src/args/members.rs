@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, FromArgMatches as _, ValueEnum};
-use etcdsnap_engine::{restore::ReleaseLine, staging::Owner};
+use etcdsnap_engine::{jobs::doctor::Line, staging::Owner};
 
 use super::{Apply, At, Machine, Reading, Until, Which, owner::owner};
 
@@ -114,7 +114,7 @@ pub struct RestoreContents {
     pub allow_redacted: bool,
     /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
-    pub for_etcd: Option<ReleaseLine>,
+    pub for_etcd: Option<Line>,
 }
 
 /// Arguments of `salvage`.
@@ -148,7 +148,7 @@ pub struct Salvage {
     pub disable_auth: bool,
     /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
-    pub for_etcd: Option<ReleaseLine>,
+    pub for_etcd: Option<Line>,
     /// Bump the revision by N, so that clients never see the same revision twice. 0 keeps the revision and the history. [default: 1000000000]
     #[arg(long, value_name = "N")]
     pub bump_revision: Option<u64>,

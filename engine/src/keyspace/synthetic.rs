@@ -164,7 +164,7 @@ impl Workload {
         // The second pass begins again at the first revision, and writes the records.
         states.iter_mut().for_each(|state| state.version = 0);
         let mut writer = Writer::new(out, Options::default())?;
-        for bucket_name in bucket::ALL {
+        for bucket_name in bucket::always_present() {
             let mut records = writer.bucket(bucket_name.as_bytes(), BucketOptions::default())?;
             if bucket_name == bucket::META {
                 let mark = Revision { main: self.compact_revision(), sub: 0 }.encode();

@@ -97,7 +97,7 @@ fn write_scattered(path: &Path) {
 /// Writes a db that has each key and value at a revision of its own.
 fn write_db(path: &Path, mut items: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) {
     let mut writer = Writer::new(File::create(path).unwrap(), Default::default()).unwrap();
-    for name in bucket::ALL {
+    for name in bucket::always_present() {
         let mut records = writer.bucket(name.as_bytes(), Default::default()).unwrap();
         if name != bucket::KEY {
             continue;

@@ -140,7 +140,7 @@ impl Model {
             ..Options::default()
         };
         let mut writer = Writer::new(Cursor::new(Vec::new()), options).unwrap();
-        for name in bucket::ALL {
+        for name in bucket::always_present() {
             let mut out = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
             match name {
                 bucket::KEY => self.records.iter().for_each(|record| {

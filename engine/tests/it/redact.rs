@@ -296,7 +296,7 @@ fn replaced_keys_keep_history_shape_and_number() {
 fn alarms_stay() {
     let alarm = AlarmMember { member_id: 0x0628_1745_f11e_2cee, alarm: 1 };
     let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
-    for name in bucket::ALL {
+    for name in bucket::always_present() {
         let mut out = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
         if name == bucket::ALARM {
             out.put(&alarm.encode_to_vec(), b"").unwrap();

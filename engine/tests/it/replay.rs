@@ -140,7 +140,7 @@ pub mod made {
 
     pub fn empty() -> Vec<u8> {
         let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
-        for name in bucket::ALL {
+        for name in bucket::always_present() {
             writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
         }
         writer.finish().unwrap().seal(TxId(1)).unwrap().0.into_inner()

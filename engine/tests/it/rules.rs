@@ -99,7 +99,7 @@ impl History {
 
     fn verified(&self) -> Verification {
         let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
-        for name in bucket::ALL {
+        for name in bucket::always_present() {
             let mut out = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
             for (key, value) in self.buckets.get(name).into_iter().flatten() {
                 out.put(key, value).unwrap();

@@ -4,7 +4,7 @@ use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
     internal::node::{Founding, Voter},
-    jobs::doctor::Server,
+    jobs::doctor::Line,
     time::Time,
 };
 
@@ -84,8 +84,8 @@ impl Observation {
         self.settings.layout.gets_files
     }
 
-    pub(super) fn etcd_minor_version(&self) -> Option<Server> {
-        self.settings.etcd_version.as_deref().and_then(Server::of_version)
+    pub(super) fn etcd_minor_version(&self) -> Option<Line> {
+        self.settings.etcd_version.as_deref().and_then(Line::of_version)
     }
 
     /// Returns whether etcd answers and is not held. It need not have a leader.

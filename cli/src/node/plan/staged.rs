@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::{internal::node::Relation, jobs::doctor::Server};
+use etcdsnap_engine::{internal::node::Relation, jobs::doctor::Line};
 
 use super::{
     apply::require_others_stopped_flag,
@@ -26,7 +26,7 @@ pub struct NewDataFacts {
     pub current_data_has_kubernetes: bool,
     /// What the v2 store of the input holds, in words.
     pub v2_content: Option<String>,
-    pub release: Option<Server>,
+    pub release: Option<Line>,
     /// The losses that the engine has found.
     pub losses: Vec<DataLoss>,
     pub old_dir_comparisons: Vec<DirComparison>,

@@ -1,4 +1,4 @@
-//! Members run with settings that change what an entry writes, and that no file records.
+//! Intact members whose settings, release or way of being copied are unusual.
 //!
 //! The dangers: an intact member is called damaged, or tolerance hides real damage.
 
@@ -17,6 +17,79 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     suite.add("settings::a_raised_ttl_is_no_damage", Needs::lines(&[Line::V36]), raised_ttl);
+    let name = "settings::a_put_that_3_4_accepts_after_a_restart_is_no_damage";
+    suite.add(name, Needs::lines(&[Line::V34]), retried_put);
+    let name = "settings::the_db_of_a_hot_copy_is_restored_with_every_write_in_the_copy";
+    suite.add(name, Needs::lines(&[Line::V36]), hot_copy);
+}
+
+fn put(member: &Member, name: &str, lease: &str) -> Result<()> {
+    let request = json!({"key": key(name.as_bytes()), "value": key(b"intact"), "lease": lease});
+    member.gateway().call("kv/put", &request).map(drop)
+}
+
+/// Makes the server commit its db, without a write.
+fn commit(desk: &Desk, member: &Member) -> Result<()> {
+    let url = &member.client_url;
+    desk.ok(&format!("rm -f commit.db; etcdsnap save --endpoints {url} commit.db")).map(drop)
+}
+
+fn retried_put(dir: &Path) -> Result<()> {
+    let (desk, member) =
+        (Desk::new(dir), Member::start(Spec::cluster(Line::V34, dir, 1)?.remove(0))?);
+    put(&member, "/first", "0")?;
+    ensure!(put(&member, "/retried", "7").is_err());
+    member.gateway().call("lease/grant", &json!({"ID": "7", "TTL": "3600"}))?;
+    commit(&desk, &member)?;
+    let spec = member.spec.clone();
+    member.sigkill()?;
+
+    let member = Member::start(spec)?;
+    let retried = member.gateway().call("kv/range", &json!({"key": key(b"/retried")}))?;
+    ensure!(int(&retried["count"])? == 1, "{retried}");
+    put(&member, "/last", "0")?;
+    member.sigterm()?;
+
+    for words in ["verify m0", "doctor m0", "save m0 backup.db", "restore m0 --data-dir restored"] {
+        desk.ok(&format!("etcdsnap {words}"))?;
+    }
+    ensure!(desk.ok("etcdsnap keys backup.db")? == "/first\n/last\n/retried\n");
+    desk.ok("cp -a m0 no-db; rm no-db/member/snap/db")?;
+    desk.expect("etcdsnap recover no-db --output recovered.db", 1, &["etcd 3.4 may have applied"])?;
+
+    desk.ok("LC_ALL=C sed -i s/intact/intacx/g m0/member/snap/db")?;
+    desk.expect("etcdsnap verify m0", 1, &["DAMAGED"]).map(drop)
+}
+
+fn hot_copy(dir: &Path) -> Result<()> {
+    let (desk, member) =
+        (Desk::new(dir), Member::start(Spec::cluster(Line::V36, dir, 1)?.remove(0))?);
+    let mut written = 0;
+    for (copy, order, code) in [("db-first", ["snap", "wal"], 0), ("wal-first", ["wal", "snap"], 1)]
+    {
+        for part in order {
+            for _ in 0..10 {
+                put(&member, &format!("/app/{written}"), "0")?;
+                written += 1;
+            }
+            commit(&desk, &member)?;
+            desk.ok(&format!("mkdir -p {copy}/member; cp -a m0/member/{part} {copy}/member/"))?;
+        }
+        let restore = format!("etcdsnap snapshot restore {copy}/member/snap/db --skip-hash-check");
+        desk.expect(&format!("{restore} --data-dir {copy}.new"), code, &[])?;
+        ensure!(desk.json(&format!("keys {copy}.new --count-only"))?["count"] == written);
+    }
+
+    // With a token, nothing would keep this member apart from one that got the db alone.
+    let (a, b) = ("http://127.0.0.1:1", "http://127.0.0.1:2");
+    let restore = format!(
+        "etcdsnap restore db-first/member/snap/db --skip-hash-check --name a \
+         --initial-advertise-peer-urls {a} --initial-cluster a={a},b={b} --data-dir"
+    );
+    desk.expect(&format!("{restore} named --initial-cluster-token t"), 2, &["later writes"])?;
+    desk.ok(&format!("{restore} derived"))?;
+    ensure!(desk.json("keys derived --count-only")?["count"] == 20);
+    Ok(())
 }
 
 fn raised_ttl(dir: &Path) -> Result<()> {

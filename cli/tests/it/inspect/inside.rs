@@ -43,7 +43,7 @@ const NASTY: [&[u8]; 7] = [
 /// key.
 fn nasty(dir: &Path) -> PathBuf {
     let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
-    let mut names: Vec<&[u8]> = bucket::ALL.iter().map(|name| name.as_bytes()).collect();
+    let mut names: Vec<&[u8]> = bucket::always_present().map(|name| name.as_bytes()).collect();
     names.push(NASTY[4]);
     names.sort();
     for name in names {

@@ -230,9 +230,7 @@ fn add_leaf_ops(
             continue;
         }
 
-        let name_class = if class == Class::Unknown
-            && schema::bucket::ALL.iter().any(|name_class| item.key == name_class.as_bytes())
-        {
+        let name_class = if class == Class::Unknown && schema::bucket::find(item.key).is_some() {
             Class::Buckets
         } else {
             class

@@ -179,7 +179,7 @@ pub(super) fn key_op(class: Class, key: &[u8]) -> Op {
         Class::Alarm => return Op::Zero,
         Class::Unknown => {
             is_revision(key)
-                || SETTINGS.iter().chain(&bucket::ALL).any(|name| key == name.as_bytes())
+                || SETTINGS.into_iter().chain(bucket::known()).any(|name| key == name.as_bytes())
         }
         Class::Freelist => false,
     };

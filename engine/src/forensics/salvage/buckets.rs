@@ -32,7 +32,7 @@ pub(super) struct SmallBucket<'a> {
 pub(super) fn small_bucket_names(
     listed: &BTreeMap<Vec<u8>, ListedBucket<'_>>,
 ) -> BTreeSet<Vec<u8>> {
-    let known = bucket::ALL.iter().map(|name| name.as_bytes().to_vec());
+    let known = bucket::always_present().map(|name| name.as_bytes().to_vec());
     let mut names: BTreeSet<_> = known.chain(listed.keys().cloned()).collect();
     names.remove(bucket::KEY.as_bytes());
     names

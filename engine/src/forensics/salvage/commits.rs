@@ -74,12 +74,13 @@ impl SalvagedCommit {
         let finished = mark(meta::FINISHED_COMPACT);
         let min_scheduled = finished.max(mark(meta::SCHEDULED_COMPACT));
 
-        let is_listed = |name: &&str| root.buckets.contains_key(name.as_bytes());
-        let is_intact = root.is_whole() && bucket::ALL.iter().all(is_listed);
+        let is_listed = |name: &str| root.buckets.contains_key(name.as_bytes());
+        let is_intact = root.is_whole() && bucket::always_present().all(is_listed);
         let salvage_bucket = |(name, small_bucket): (&Vec<u8>, &SmallBucket<'_>)| {
             // A lost sector that has changed the end of an inline bucket has taken the next name
             // too.
-            let mut names = bucket::ALL.iter().skip_while(|it| it.as_bytes() != name).peekable();
+            let mut names =
+                bucket::always_present().skip_while(|it| it.as_bytes() != name).peekable();
             if !is_intact {
                 names.peek()?;
             }

@@ -21,11 +21,8 @@ impl LostData {
             report.buckets.iter().any(|it| it.name == *name && it.from != BucketFrom::Tree)
         };
         let tables =
-            [bucket::LEASE, bucket::ALARM, bucket::AUTH, bucket::AUTH_USERS, bucket::AUTH_ROLES];
-        Self {
-            keys: !report.keys_are_whole(),
-            tables: tables.into_iter().filter(is_damaged).collect(),
-        }
+            bucket::names(|it| !matches!(it.part, bucket::Part::Keys | bucket::Part::Cluster));
+        Self { keys: !report.keys_are_whole(), tables: tables.filter(is_damaged).collect() }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -87,7 +87,7 @@ pub(super) fn fits_bucket(name: &[u8], item: &Item<'_>) -> bool {
     if is_named(bucket::ALARM) {
         return AlarmMember::decode(item.key).is_ok();
     }
-    if [bucket::META, bucket::CLUSTER, bucket::AUTH].into_iter().any(is_named) {
+    if bucket::find(name).is_some_and(|known| known.has_settings) {
         let is_known = SETTINGS.iter().any(|known| known.as_bytes() == item.key);
         let is_printable = item.key.iter().all(u8::is_ascii_graphic);
         return if is_known { bucket_of(item).is_some_and(is_named) } else { is_printable };

@@ -4,26 +4,26 @@
 use super::{DbState, Opened, wal_scan::WalScan};
 use crate::keyspace::schema::{
     MetaRecords, Store,
-    servers::{Obstacle, Release, Server, untested_newer_release},
+    servers::{Line, Obstacle, Release, untested_newer_release},
 };
 
 impl Opened {
     /// Says for each tested etcd release whether it accepts the member's files. The list is empty
     /// if the db is damaged or missing, or the WAL is damaged.
-    pub fn starts(&self) -> Vec<(Server, Result<(), Obstacle>)> {
+    pub fn starts(&self) -> Vec<(Line, Result<(), Obstacle>)> {
         if self.db_state() != Some(DbState::Sound) || self.has_damaged_wal() {
             return Vec::new();
         }
 
         let with_verdict =
-            |server: Server| (server, self.start_obstacle(server.into()).map_or(Ok(()), Err));
-        Server::ALL.into_iter().map(with_verdict).collect()
+            |server: Line| (server, self.start_obstacle(server.into()).map_or(Ok(()), Err));
+        Line::ALL.into_iter().map(with_verdict).collect()
     }
 
     /// Returns the reason for which `release` refuses the member's files, as far as they can be
     /// read.
     pub(crate) fn start_obstacle(&self, release: Release) -> Option<Obstacle> {
-        let server = release.server;
+        let server = release.line;
         let wal = self.wal_state.as_ref()?;
         let assumed_meta = fallback_meta(wal.db_check.state);
         let meta = wal.db_check.meta.as_ref().unwrap_or(&assumed_meta);
@@ -53,7 +53,7 @@ impl Opened {
     }
 
     /// Index of the raft snapshot from which `server` starts, or 0 for none.
-    pub(crate) fn startup_raft_snapshot_index(&self, server: Server) -> u64 {
+    pub(crate) fn startup_raft_snapshot_index(&self, server: Line) -> u64 {
         const NO_RAFT_SNAPSHOT: u64 = 0;
         self.wal_state.as_ref().map_or(NO_RAFT_SNAPSHOT, |wal| {
             self.cached_wal_scan(wal).startup_requests.startup_snapshot_index(server)
@@ -83,7 +83,7 @@ fn fallback_meta(db_state: DbState) -> MetaRecords {
 }
 
 /// Returns the reason for which `server` refuses the versions in the db, whatever the WAL contains.
-fn obstacle_in_db_alone(server: Server, meta: &MetaRecords) -> Option<Obstacle> {
-    let reads_versions_from_db = server >= Server::V3_6;
+fn obstacle_in_db_alone(server: Line, meta: &MetaRecords) -> Option<Obstacle> {
+    let reads_versions_from_db = server >= Line::V3_6;
     if reads_versions_from_db { server.starts_on_db(meta).err() } else { None }
 }

@@ -4,7 +4,7 @@ use super::{Opened, wal_state::WalState};
 use crate::{
     input::replay::{Base, Requests},
     input::v2store,
-    keyspace::schema::servers::{Obstacle, Server},
+    keyspace::schema::servers::{Line, Obstacle},
 };
 
 /// The result of a pass over all WAL entries.
@@ -13,7 +13,7 @@ pub(super) struct WalScan {
     /// The requests in the WAL that may keep a release from starting.
     pub startup_requests: Requests,
     /// The releases that do not start with the members in the db.
-    pub membership_obstacles: Vec<(Server, Obstacle)>,
+    pub membership_obstacles: Vec<(Line, Obstacle)>,
     /// The size of the v2 store, or `None` if there cannot be one.
     pub v2_summary: Option<Result<v2store::Summary, v2store::Error>>,
 }

@@ -6,7 +6,6 @@ use prost::Message;
 
 use super::{Line, error::Error};
 use crate::{
-    base::finding::{Code, Finding, Place},
     formats::pb::{
         etcdserverpb::{AlarmMember, AlarmType},
         requestpb::{AlarmAction, AlarmRequest},
@@ -45,16 +44,6 @@ pub enum Permissions {
     /// No file shows the patch release. A replay checks them, because a request that it refuses
     /// destroys nothing.
     CheckedSince3_5_36,
-}
-
-/// Reports that a replay has refused the entry at `index` only because of
-/// [`Permissions::CheckedSince3_5_36`].
-pub(crate) fn unknown_outcome_finding(index: u64) -> Finding {
-    let message = format!(
-        "WAL entry {index} was not applied, because its user lacks the permission. An alarm was \
-         active, so etcd 3.5.35 and earlier would have applied it. No file shows the patch release"
-    );
-    Finding::damage(Code::NotSettled, Place::File, message)
 }
 
 impl Restrictions {

@@ -16,7 +16,7 @@ use crate::{
 /// This never fails, because all data is fixed.
 pub fn empty_db() -> Result<Vec<u8>, WriteError> {
     let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default())?;
-    for name in bucket::ALL {
+    for name in bucket::always_present() {
         let mut records = writer.bucket(name.as_bytes(), BucketOptions::default())?;
         if name == bucket::AUTH {
             records.put(auth::REVISION.as_bytes(), &1_u64.to_be_bytes())?;

@@ -62,7 +62,7 @@ pub(crate) fn patch_with(db: &Db<'_>, content: DbContentChanges) -> Result<Patch
     patch.replace_bucket(bucket::META.as_bytes(), BucketOptions::default(), meta_records)?;
 
     // If a member was killed while it created its db, the buckets do not exist yet.
-    for name in bucket::ALL {
+    for name in bucket::always_present() {
         if store.bucket(name)?.is_none() && !patch.has_bucket(name.as_bytes()) {
             let no_records = std::iter::empty::<(Vec<u8>, Vec<u8>)>();
             patch.replace_bucket(name.as_bytes(), BucketOptions::default(), no_records)?;

@@ -1,39 +1,12 @@
-//! etcd's release lines. Their servers apply some entries differently.
-
-use std::fmt;
+//! Finds the release line of the servers that wrote a log. A replay follows their rules.
 
 use super::membership::v2;
 use crate::{
     base::parallel,
     formats::pb::entry::Decoded,
     formats::wal::{Log, LoggedEntry},
-    keyspace::schema::{MetaRecords, meta::Version},
+    keyspace::schema::{MetaRecords, meta::Version, servers::Line},
 };
-
-/// A release line, which is a minor version of etcd with all its patch releases. A replay uses the
-/// rules of the server that wrote the end of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Line {
-    /// etcd 3.4.
-    V3_4,
-    /// etcd 3.5.
-    V3_5,
-    /// etcd 3.6.
-    V3_6,
-    /// etcd 3.7 and later.
-    V3_7,
-}
-
-impl fmt::Display for Line {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Line::V3_4 => "3.4",
-            Line::V3_5 => "3.5",
-            Line::V3_6 => "3.6",
-            Line::V3_7 => "3.7",
-        })
-    }
-}
 
 impl Line {
     /// Determines the release line of the server that wrote last. No file contains it, so this

@@ -3,14 +3,14 @@
 //! Up to 3.5, a server takes the members from the snapfile and the log. Later releases take them
 //! from the db, in which a restore by 3.4 leaves the members of the old cluster.
 
-use super::{Line, ReadSnapfile, boot::StartSnapshot, membership::proven};
+use super::{ReadSnapfile, boot::StartSnapshot, membership::proven};
 use crate::{
     base::ids::MemberId,
     formats::wal::Log,
     keyspace::schema::{
         Store,
         members::{self, Member},
-        servers::{Obstacle, Server},
+        servers::{Line, Obstacle},
     },
 };
 
@@ -42,7 +42,7 @@ impl DbMembers {
         log: &Log<'_>,
         snapfiles: &[ReadSnapfile],
         db_index: u64,
-    ) -> Vec<(Server, Obstacle)> {
+    ) -> Vec<(Line, Obstacle)> {
         let Some(raft_members) = proven(log, snapfiles, db_index) else { return Vec::new() };
 
         let is_unlisted = |member: &&Member| {
@@ -50,7 +50,7 @@ impl DbMembers {
                 && self.removed.binary_search(&member.id).is_err()
         };
         if let Some(member) = raft_members.iter().find(is_unlisted) {
-            return [Server::V3_6, Server::V3_7]
+            return [Line::V3_6, Line::V3_7]
                 .map(|server| (server, Obstacle::UnlistedMember(member.id.0)))
                 .into();
         }
@@ -63,13 +63,12 @@ impl DbMembers {
                 .filter(|member| member.is_learner && is_voter(&raft_members, member.id))
         };
         if let Some(first) = promoted().next() {
-            obstacles.push((Server::V3_7, Obstacle::LostPromotion(first.id.0)));
+            obstacles.push((Line::V3_7, Obstacle::LostPromotion(first.id.0)));
             // 3.6 repairs the promotions that its snapfile has.
             let in_snapfile =
                 proven(log, snapfiles, snapshot_index(Line::V3_6)).unwrap_or_default();
             let lost = promoted().find(|member| !is_voter(&in_snapfile, member.id));
-            obstacles
-                .extend(lost.map(|member| (Server::V3_6, Obstacle::LostPromotion(member.id.0))));
+            obstacles.extend(lost.map(|member| (Line::V3_6, Obstacle::LostPromotion(member.id.0))));
         }
 
         let voters = || self.current.iter().filter(|member| !member.is_learner);
@@ -80,7 +79,7 @@ impl DbMembers {
             && former_voters >= voters().count().div_ceil(2)
             && snapshot_index(Line::V3_7) > 0
         {
-            obstacles.push((Server::V3_7, Obstacle::FormerVoters));
+            obstacles.push((Line::V3_7, Obstacle::FormerVoters));
         }
         obstacles
     }

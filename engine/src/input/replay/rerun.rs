@@ -1,7 +1,9 @@
 //! Replays entries on an older db, so that the result can be compared with a newer db that already
 //! contains them. It writes no pages.
 
-use super::{Error, Line, State, kv::KeyValues, restored::keeps_alarms};
+use std::{cell::LazyCell, collections::BTreeMap};
+
+use super::{Error, Line, State, kv::KeyValues, restored::keeps_alarms, undecided::Remedy};
 use crate::{
     base::progress::Progress,
     formats::pb::{entry::Decoded, requestpb::InternalRaftRequest, wire::EntryRef},
@@ -62,6 +64,7 @@ impl<'r> InMemoryReplay<'r> {
             state.start_server(stored.unwrap_or(*next), Some(*next));
         }
 
+        let last_remedies = LazyCell::new(|| self.last_remedies());
         for entry in self.entries {
             progress.go_on()?;
             while let Some((_, line)) =
@@ -74,6 +77,21 @@ impl<'r> InMemoryReplay<'r> {
             };
 
             let (index, revision) = (entry.index, state.keys().revision());
+            if let Some(remedy) = state.needed_remedy(&request)?
+                && last_remedies.get(&remedy) > Some(&index)
+            {
+                if accepts(&RequestWithAmbiguousOutcome {
+                    index,
+                    request: &request,
+                    revision_before_request: revision,
+                    succeeds_when_first_applied: false,
+                    succeeds_when_reapplied_after_crash: true,
+                }) {
+                    state.apply_with_remedy(index, &request, remedy)?;
+                }
+                continue;
+            }
+
             state.apply_either_way(index, &request, |acceptance| {
                 // The id of a request begins with the last 16 bits of the member that received it.
                 let receiver = request.header.as_ref().map(|header| header.id >> 48);
@@ -92,5 +110,14 @@ impl<'r> InMemoryReplay<'r> {
             })?;
         }
         Ok(state)
+    }
+
+    /// Returns the index of the last entry that grants each lease or disarms an alarm.
+    fn last_remedies(&self) -> BTreeMap<Remedy, u64> {
+        let remedy = |entry: &EntryRef<'_>| match Decoded::from_entry(entry) {
+            Decoded::Request(request) => Some((Remedy::given_by(&request)?, entry.index)),
+            _ => None,
+        };
+        self.entries.iter().filter_map(remedy).collect()
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Base, Boot, BootError, Broken, Error, Line, Outcome, Refusal, State,
+    Base, Boot, BootError, Broken, Error, Line, Outcome, Refusal, State, UnknownOutcome,
     boot::{Target, Until},
     image,
     matching::kin,
@@ -102,9 +102,8 @@ pub struct Report {
     pub(crate) txns_writing_on_some_members_only: Vec<DivergentTransaction>,
     /// The first applied request on which two servers of this member disagree.
     pub(crate) first_request_with_ambiguous_outcome: Option<AmbiguousRequest>,
-    /// The first entry that was refused for lack of permission, but that etcd applies up to 3.5.35
-    /// because an alarm was raised before it.
-    pub(crate) first_denied_since_3_5_36: Option<u64>,
+    /// The first request that was refused, although etcd may have applied it.
+    pub(crate) first_unknown_outcome: Option<UnknownOutcome>,
 }
 
 /// The result of a replay.
@@ -172,7 +171,7 @@ pub(crate) fn replay_to(
         notable: Vec::new(),
         txns_writing_on_some_members_only: Vec::new(),
         first_request_with_ambiguous_outcome: None,
-        first_denied_since_3_5_36: None,
+        first_unknown_outcome: None,
     };
     if report.target.index <= consistent_index && boot.base != Base::Empty {
         return Ok(Replayed { patched: None, report });
@@ -239,7 +238,7 @@ pub(crate) fn replay_to(
     report.password_cost = password::cost(report.resalted.len());
     report.txns_writing_on_some_members_only = state.divergent().to_vec();
     report.first_request_with_ambiguous_outcome = state.first_ambiguous();
-    report.first_denied_since_3_5_36 = state.first_denied_since_3_5_36();
+    report.first_unknown_outcome = state.first_unknown_outcome();
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }

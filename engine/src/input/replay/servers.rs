@@ -1,32 +1,21 @@
 //! Determines which etcd releases start on an existing data dir.
 //!
-//! This does not only depend on the db ([`Server`]), but also on the cluster version in the
+//! This does not only depend on the db ([`Line::starts_on_db`]), but also on the cluster version in the
 //! snapfile, and on the requests in the part of the log that the server applies again. A release
 //! cannot apply requests that only later releases know. 3.6 and later also refuse the v2 requests
 //! of clients, except that 3.7 ignores those without a path. 3.7.0 to 3.7.3 refuse those of servers
 //! too.
 
-use super::{Line, ReadSnapfile, boot::StartSnapshot, membership::v2};
+use super::{ReadSnapfile, boot::StartSnapshot, membership::v2};
 use crate::{
     formats::pb::entry::Decoded,
     formats::wal::Log,
     keyspace::schema::{
         MetaRecords,
         meta::Downgrade,
-        servers::{Obstacle, Release, Server},
+        servers::{Line, Obstacle, Release},
     },
 };
-
-impl From<Server> for Line {
-    fn from(server: Server) -> Self {
-        match server {
-            Server::V3_4 => Line::V3_4,
-            Server::V3_5 => Line::V3_5,
-            Server::V3_6 => Line::V3_6,
-            Server::V3_7 => Line::V3_7,
-        }
-    }
-}
 
 /// A kind of request that not every server can apply.
 #[derive(Clone, Debug)]
@@ -91,8 +80,8 @@ impl Requests {
     }
 
     /// Index of the raft snapshot from which `server` starts.
-    pub(crate) fn startup_snapshot_index(&self, server: Server) -> u64 {
-        if server >= Server::V3_7 { self.mark } else { self.snapfile }
+    pub(crate) fn startup_snapshot_index(&self, server: Line) -> u64 {
+        if server >= Line::V3_7 { self.mark } else { self.snapfile }
     }
 
     /// Returns what stops `release`, although it does not stop the tested release of that line. An
@@ -104,7 +93,7 @@ impl Requests {
     ) -> Option<Obstacle> {
         let has_3_7_run = meta.cluster_version.as_deref().and_then(Line::of) == Some(Line::V3_7);
         let skips_v2_requests = release.patch.map_or(has_3_7_run, |patch| patch >= 4);
-        if release.server != Server::V3_7 || skips_v2_requests {
+        if release.line != Line::V3_7 || skips_v2_requests {
             return None;
         }
 
@@ -118,23 +107,23 @@ impl Requests {
     ///
     /// # Errors
     /// The reason why it does not start.
-    pub fn starts(&self, server: Server, meta: &MetaRecords) -> Result<(), Obstacle> {
+    pub fn starts(&self, server: Line, meta: &MetaRecords) -> Result<(), Obstacle> {
         let db_index = meta.consistent_index.unwrap_or_default();
         let start = self.startup_snapshot_index(server);
         let mut downgrade = meta.downgrade.clone();
-        if server <= Server::V3_5 {
+        if server <= Line::V3_5 {
             server.accepts(self.summary.version.as_deref(), downgrade.as_ref())?;
         } else {
             server.starts_on_db(meta)?;
         }
-        if server == Server::V3_6 && self.summary.has_user_data {
+        if server == Line::V3_6 && self.summary.has_user_data {
             return Err(Obstacle::V2Content);
         }
 
         for (index, kind) in self.requests.iter().filter(|(index, _)| *index > start) {
             let is_unknown = match kind {
-                RequestKind::Cluster { .. } | RequestKind::Downgrade(_) => server < Server::V3_5,
-                RequestKind::Test => server < Server::V3_6,
+                RequestKind::Cluster { .. } | RequestKind::Downgrade(_) => server < Line::V3_5,
+                RequestKind::Test => server < Line::V3_6,
                 RequestKind::V2 { .. } | RequestKind::V2WithoutPath | RequestKind::V2Other => false,
             };
             // A server skips entries that the db already contains without decoding them.
@@ -143,10 +132,10 @@ impl Requests {
             }
             match kind {
                 _ if is_unknown => {}
-                RequestKind::V2WithoutPath | RequestKind::V2Other if server == Server::V3_6 => {
+                RequestKind::V2WithoutPath | RequestKind::V2Other if server == Line::V3_6 => {
                     return Err(Obstacle::V2Request(*index));
                 }
-                RequestKind::V2Other if server >= Server::V3_7 => {
+                RequestKind::V2Other if server >= Line::V3_7 => {
                     return Err(Obstacle::V2Request(*index));
                 }
                 RequestKind::V2 { version: Some(version) }

@@ -9,11 +9,15 @@ use super::{
     lease::Leases,
     membership::Membership,
     txn::{self, Reads},
+    undecided::{Remedy, Retries, UnknownOutcome},
 };
 use crate::{
     base::progress::Progress,
     formats::pb::{
-        entry::Decoded, kvpb::PutRequest, requestpb::InternalRaftRequest, txnpb::MAX_MESSAGE_DEPTH,
+        entry::Decoded,
+        kvpb::PutRequest,
+        requestpb::{InternalRaftRequest, LeaseGrantRequest},
+        txnpb::MAX_MESSAGE_DEPTH,
     },
     keyspace::mvcc::KeySpace,
     keyspace::schema::{MetaRecords, Store, bucket, meta, meta::Version},
@@ -49,7 +53,9 @@ pub struct State<'a> {
     /// release line and that of its successor.
     earlier_server: Option<(Line, Line)>,
     first_ambiguous: Option<AmbiguousRequest>,
-    first_denied_since_3_5_36: Option<u64>,
+    first_unknown_outcome: Option<UnknownOutcome>,
+    /// Set while the requests of a running server of etcd 3.4 are applied.
+    retries: Option<Retries>,
 }
 
 /// A request that one server of the member accepts and the next one refuses, or the reverse. The
@@ -121,7 +127,8 @@ impl<'a> State<'a> {
             divergent: Vec::new(),
             earlier_server: None,
             first_ambiguous: None,
-            first_denied_since_3_5_36: None,
+            first_unknown_outcome: None,
+            retries: None,
         })
     }
 
@@ -145,6 +152,11 @@ impl<'a> State<'a> {
     /// Applies the following requests by the rules of a freshly started server of `line`. `next` is
     /// the line of its successor.
     pub(super) fn start_server(&mut self, line: Line, next: Option<Line>) {
+        if let Some(AmbiguousRequest { index, .. }) = self.first_retried(0) {
+            self.first_ambiguous = self.first_ambiguous();
+            self.first_unknown_outcome.get_or_insert(UnknownOutcome::Retried { index });
+        }
+        self.retries = (line == Line::V3_4).then(Retries::default);
         self.earlier_server = next.map(|next| (line, next));
         self.alarms.restart_as(line);
     }
@@ -165,13 +177,19 @@ impl<'a> State<'a> {
 
     /// The first request on which two servers of the member disagree.
     pub(super) fn first_ambiguous(&self) -> Option<AmbiguousRequest> {
-        self.first_ambiguous
+        self.first_ambiguous.into_iter().chain(self.first_retried(0)).min_by_key(|it| it.index)
     }
 
-    /// The first entry that was refused here, but that etcd applies up to 3.5.35. See
-    /// [`Permissions`].
-    pub(crate) fn first_denied_since_3_5_36(&self) -> Option<u64> {
-        self.first_denied_since_3_5_36
+    fn first_retried(&self, min_revision: i64) -> Option<AmbiguousRequest> {
+        self.retries.as_ref()?.first_after_restart(min_revision)
+    }
+
+    /// The first request that was refused here, but that etcd may have applied, or would apply at
+    /// its next start.
+    pub(crate) fn first_unknown_outcome(&self) -> Option<UnknownOutcome> {
+        let at_next_start = self.first_retried(self.keys.revision());
+        let at_next_start = at_next_start.map(|it| UnknownOutcome::Retried { index: it.index });
+        self.first_unknown_outcome.or(at_next_start)
     }
 
     /// Returns the release line whose rules apply.
@@ -277,13 +295,52 @@ impl<'a> State<'a> {
             && !only_reads(request)
         {
             self.first_ambiguous.get_or_insert(ambiguous);
-            self.first_denied_since_3_5_36.get_or_insert(index);
+            self.first_unknown_outcome.get_or_insert(UnknownOutcome::DeniedAfterAlarm { index });
         }
 
-        if admitted.is_err() {
-            return Ok(admitted);
+        let result = if admitted.is_ok() {
+            self.execute(index, Reads::of(line), request)?
+        } else {
+            admitted
+        };
+        if let Some(retries) = self.retries.as_mut().filter(|_| !only_reads(request)) {
+            retries.note(ambiguous, request, &result);
         }
-        self.execute(index, Reads::of(line), request)
+        Ok(result)
+    }
+
+    /// If a server of etcd 3.4 refuses `request` now, returns what it needs to succeed after a
+    /// restart.
+    pub(super) fn needed_remedy(
+        &self,
+        request: &InternalRaftRequest,
+    ) -> Result<Option<Remedy>, Error> {
+        if self.retries.is_none() || only_reads(request) {
+            return Ok(None);
+        }
+        let result = match (&request.put, &request.txn) {
+            (Some(put), _) => txn::check_put(&self.keys, &self.leases, put)?,
+            (_, Some(txn)) => txn::check_all(&self.keys, &self.leases, txn, Reads::Dropped)?,
+            _ => Ok(()),
+        };
+        let result = check_alarms(Line::V3_4, self.alarms.restrictions(), request).and(result);
+        Ok(result.err().as_ref().and_then(Remedy::needed_after))
+    }
+
+    /// Applies `request` as if it had got its `remedy` already.
+    pub(super) fn apply_with_remedy(
+        &mut self,
+        index: u64,
+        request: &InternalRaftRequest,
+        remedy: Remedy,
+    ) -> Result<(), Error> {
+        let Remedy::Grant(id) = remedy else {
+            return self.execute(index, Reads::Dropped, request).map(drop);
+        };
+        let _refused = self.leases.grant(&LeaseGrantRequest { id, ttl: 0 });
+        let _refused = self.execute(index, Reads::Dropped, request)?;
+        let _refused = self.leases.revoke(id);
+        Ok(())
     }
 
     /// Applies a request. If its outcome depends on which server applies it, `accepts` decides

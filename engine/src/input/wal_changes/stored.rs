@@ -62,7 +62,7 @@ impl<'a> StoredState<'a> {
         if report.base == Base::Empty && (is_guess || opened.wal()?.restored.is_some()) {
             return None;
         }
-        if report.first_denied_since_3_5_36.is_some() {
+        if report.first_unknown_outcome.is_some() {
             return None;
         }
 

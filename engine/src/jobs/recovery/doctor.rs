@@ -15,7 +15,7 @@ use crate::{
     jobs::require_enough_memory,
 };
 
-pub use crate::keyspace::schema::servers::{Release, Server};
+pub use crate::keyspace::schema::servers::{Line, Release};
 pub use crate::recovery::diagnose::{
     Verdict, Way,
     cluster::{

@@ -195,7 +195,7 @@ pub fn file(words: &str) -> Vec<u8> {
         &(1 + words.matches("user:").count() as u64).to_be_bytes(),
     );
     let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
-    for name in bucket::ALL {
+    for name in bucket::always_present() {
         let mut bucket = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
         for ((_, key), value) in records.iter().filter(|((own, _), _)| *own == name) {
             bucket.put(key, value).unwrap();

@@ -6,6 +6,7 @@
 //! still read.
 
 pub mod auth;
+pub mod bucket;
 mod error;
 pub mod json;
 pub mod members;
@@ -26,34 +27,6 @@ use crate::{
     base::finding::{Code, Finding, Place},
     formats::bolt::{self, Bucket, Db, Item, PageId},
 };
-
-/// The names of etcd's buckets, in the order of the file.
-pub mod bucket {
-    /// Holds the active alarms. Each key is an `AlarmMember` message, and the value is empty.
-    pub const ALARM: &str = "alarm";
-    /// Holds the settings `authEnabled` and `authRevision`.
-    pub const AUTH: &str = "auth";
-    /// Maps the name of a role to its `authpb.Role`.
-    pub const AUTH_ROLES: &str = "authRoles";
-    /// Maps the name of a user to its `authpb.User`.
-    pub const AUTH_USERS: &str = "authUsers";
-    /// Holds the settings `clusterVersion` and `downgrade`.
-    pub const CLUSTER: &str = "cluster";
-    /// Maps each revision to a `mvccpb.KeyValue`. This is the key space with its history.
-    pub const KEY: &str = "key";
-    /// Maps the id of a lease to its `leasepb.Lease`.
-    pub const LEASE: &str = "lease";
-    /// Maps the id of a member to its description in JSON.
-    pub const MEMBERS: &str = "members";
-    /// Maps the id of each removed member to the text `removed`.
-    pub const MEMBERS_REMOVED: &str = "members_removed";
-    /// Holds the consistent index, term, conf state, storage version and compaction marks.
-    pub const META: &str = "meta";
-
-    /// All ten buckets. They exist after the first start of a server.
-    pub const ALL: [&str; 10] =
-        [ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META];
-}
 
 /// The keys of the settings in the buckets `meta`, `cluster` and `auth`, from etcd 3.4 to 3.7.
 pub const SETTINGS: [&str; 10] = [

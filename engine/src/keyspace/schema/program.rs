@@ -82,7 +82,7 @@ pub fn program(db: &Db<'_>) -> Program {
             damaged = true;
             break;
         };
-        let name = bucket::ALL.into_iter().find(|name| name.as_bytes() == item.key);
+        let name = bucket::find(item.key).map(|known| known.name);
         let content = match name {
             // bbolt does not allow plain values among the top-level buckets, so this page belongs
             // to another bucket.
@@ -136,7 +136,7 @@ fn is_etcd_record(name: &str, element: &Item<'_>) -> bool {
     match name {
         bucket::KEY => RecordKey::parse(key).is_ok(),
         // Other programs that use raft also store a term.
-        bucket::META | bucket::CLUSTER | bucket::AUTH => {
+        _ if bucket::find(name).is_some_and(|known| known.has_settings) => {
             SETTINGS.iter().any(|known| known.as_bytes() == *key && *known != meta::TERM)
         }
         bucket::MEMBERS => value.starts_with(b"{\"id\":"),

@@ -11,46 +11,45 @@ use super::{
     meta::{Downgrade, Version},
 };
 
-/// An etcd release that was tested.
+/// A release line, which is a minor version of etcd with all its patch releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Server {
-    /// etcd 3.4.23.
+pub enum Line {
+    /// etcd 3.4.
     V3_4,
-    /// etcd 3.5.37.
+    /// etcd 3.5.
     V3_5,
-    /// etcd 3.6.18.
+    /// etcd 3.6.
     V3_6,
-    /// etcd 3.7.5.
+    /// etcd 3.7. A replay also uses its rules for later releases.
     V3_7,
 }
 
-impl Server {
-    /// All tested releases, the oldest first.
-    pub const ALL: [Server; 4] = [Server::V3_4, Server::V3_5, Server::V3_6, Server::V3_7];
+impl Line {
+    /// All tested lines, the oldest first.
+    pub const ALL: [Line; 4] = [Line::V3_4, Line::V3_5, Line::V3_6, Line::V3_7];
 
-    /// Returns the version number, such as `3.5.37`.
+    /// Returns the patch release that was tested, such as `3.5.37`.
     pub fn version(self) -> &'static str {
         match self {
-            Server::V3_4 => "3.4.23",
-            Server::V3_5 => "3.5.37",
-            Server::V3_6 => "3.6.18",
-            Server::V3_7 => "3.7.5",
+            Line::V3_4 => "3.4.23",
+            Line::V3_5 => "3.5.37",
+            Line::V3_6 => "3.6.18",
+            Line::V3_7 => "3.7.5",
         }
     }
 
-    /// Returns the tested release of the same line as `version`, such as `3.5`, `v3.5.21` or
-    /// `3.5.21-0`.
-    pub fn of_version(version: &str) -> Option<Server> {
-        Release::of_version(version).map(|release| release.server)
+    /// Returns the line of a version such as `3.5`, `v3.5.21` or `3.5.21-0`, if it was tested.
+    pub fn of_version(version: &str) -> Option<Line> {
+        Release::of_version(version).map(|release| release.line)
     }
 
     /// Returns the major and the minor version.
-    pub(crate) fn line(self) -> (u64, u64) {
+    pub(crate) fn numbers(self) -> (u64, u64) {
         match self {
-            Server::V3_4 => (3, 4),
-            Server::V3_5 => (3, 5),
-            Server::V3_6 => (3, 6),
-            Server::V3_7 => (3, 7),
+            Line::V3_4 => (3, 4),
+            Line::V3_5 => (3, 5),
+            Line::V3_6 => (3, 6),
+            Line::V3_7 => (3, 7),
         }
     }
 
@@ -61,9 +60,9 @@ impl Server {
     /// The reason why it does not start.
     pub fn starts_on_restored(self, meta: &MetaRecords) -> Result<(), Obstacle> {
         match self {
-            Server::V3_4 => Ok(()),
-            Server::V3_5 => self.accepts(None, meta.downgrade.as_ref()),
-            Server::V3_6 | Server::V3_7 => self.starts_on_db(meta),
+            Line::V3_4 => Ok(()),
+            Line::V3_5 => self.accepts(None, meta.downgrade.as_ref()),
+            Line::V3_6 | Line::V3_7 => self.starts_on_db(meta),
         }
     }
 
@@ -76,7 +75,7 @@ impl Server {
         let from =
             versions.into_iter().flatten().filter_map(Version::parse).find(|it| it.minor > 0)?;
 
-        let is_older = self.line() < (from.major, from.minor);
+        let is_older = self.numbers() < (from.major, from.minor);
         is_older.then(|| format!("a downgrade from {}.{} is not supported", from.major, from.minor))
     }
 
@@ -88,7 +87,7 @@ impl Server {
     pub fn starts_on_db(self, meta: &MetaRecords) -> Result<(), Obstacle> {
         let storage = meta.storage_version.as_deref();
         if let Some(version) = storage.and_then(Version::parse)
-            && !((3, 5)..=self.line()).contains(&(version.major, version.minor))
+            && !((3, 5)..=self.numbers()).contains(&(version.major, version.minor))
         {
             return Err(Obstacle::StorageVersion(storage.unwrap_or_default().to_owned()));
         }
@@ -107,7 +106,7 @@ impl Server {
         downgrade: Option<&Downgrade>,
     ) -> Result<(), Obstacle> {
         let target = downgrade.and_then(Downgrade::target);
-        if let (Server::V3_5, Some(target)) = (self, target) {
+        if let (Line::V3_5, Some(target)) = (self, target) {
             let own_version = Version { major: 3, minor: 5, patch: 0 };
             return if Version::parse(target) == Some(own_version) {
                 Ok(())
@@ -117,7 +116,7 @@ impl Server {
         }
 
         match cluster.and_then(Version::parse) {
-            Some(version) if (version.major, version.minor) > self.line() => {
+            Some(version) if (version.major, version.minor) > self.numbers() => {
                 Err(Obstacle::ClusterVersion(cluster.unwrap_or_default().to_owned()))
             }
             _ => Ok(()),
@@ -125,17 +124,18 @@ impl Server {
     }
 }
 
-impl fmt::Display for Server {
+impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.version())
+        let (major, minor) = self.numbers();
+        write!(f, "{major}.{minor}")
     }
 }
 
 /// A release of etcd as a user, an image or a program names it. Its patch number may be unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// The tested release of the same line.
-    pub server: Server,
+    /// Its release line.
+    pub line: Line,
     pub(crate) patch: Option<u64>,
 }
 
@@ -144,32 +144,31 @@ impl Release {
     /// line was tested.
     pub fn of_version(version: &str) -> Option<Self> {
         let mut numbers = version.trim_prefix('v').split('-').next()?.split('.');
-        let line = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
-        let server = Server::ALL.into_iter().find(|server| server.line() == line)?;
-        Some(Self { server, patch: numbers.next().and_then(|patch| patch.parse().ok()) })
+        let given = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+        let line = Line::ALL.into_iter().find(|line| line.numbers() == given)?;
+        Some(Self { line, patch: numbers.next().and_then(|patch| patch.parse().ok()) })
     }
 
-    /// Returns an unknown patch release of the line of `server`.
-    pub(crate) fn in_line_of(server: Server) -> Self {
-        Self { server, patch: None }
+    /// Returns an unknown patch release of `line`.
+    pub(crate) fn in_line_of(line: Line) -> Self {
+        Self { line, patch: None }
     }
 
     /// Returns the same release without its patch number.
     pub fn without_patch(self) -> Self {
-        Self::in_line_of(self.server)
+        Self::in_line_of(self.line)
     }
 }
 
-impl From<Server> for Release {
-    fn from(server: Server) -> Self {
+impl From<Line> for Release {
+    fn from(server: Line) -> Self {
         Self::of_version(server.version()).unwrap_or(Self::in_line_of(server))
     }
 }
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (major, minor) = self.server.line();
-        write!(f, "{major}.{minor}")?;
+        write!(f, "{}", self.line)?;
         self.patch.map_or(Ok(()), |patch| write!(f, ".{patch}"))
     }
 }
@@ -230,20 +229,18 @@ pub(crate) fn untested_newer_release(meta: &MetaRecords) -> Option<String> {
     let lines =
         versions.into_iter().flatten().filter_map(Version::parse).map(|it| (it.major, it.minor));
     let (major, minor) = lines.max()?;
-    Server::ALL
+    Line::ALL
         .iter()
-        .all(|server| server.line() < (major, minor))
+        .all(|server| server.numbers() < (major, minor))
         .then(|| format!("{major}.{minor}"))
 }
 
 /// Lists the releases that do not start, as `3.5.37 (reason)` and separated by commas. Returns
 /// `None` if all of them start.
-pub fn refusing(
-    starts: impl IntoIterator<Item = (Server, Result<(), Obstacle>)>,
-) -> Option<String> {
+pub fn refusing(starts: impl IntoIterator<Item = (Line, Result<(), Obstacle>)>) -> Option<String> {
     let refusing = starts.into_iter().filter_map(|(server, starts)| {
         let obstacle = starts.err()?;
-        Some(format!("{server} ({obstacle})"))
+        Some(format!("{} ({obstacle})", server.version()))
     });
     let refusing: Vec<String> = refusing.collect();
     (!refusing.is_empty()).then(|| refusing.join(", "))
@@ -283,7 +280,7 @@ mod tests {
             (meta(Some("3.6.0"), Some("3.6.0"), Some("")), "1111"),
         ];
         for (meta, expected) in cases {
-            let starts = Server::ALL.map(|server| server.starts_on_restored(&meta));
+            let starts = Line::ALL.map(|server| server.starts_on_restored(&meta));
             let digits: String =
                 starts.iter().map(|starts| if starts.is_ok() { '1' } else { '0' }).collect();
             assert_eq!(digits, expected, "{meta:?}: {starts:?}");
@@ -301,11 +298,11 @@ mod tests {
     #[test]
     fn those_that_refuse_are_named_with_their_reasons() {
         let meta = meta(Some("3.7.0"), Some("3.7.0"), Some("3.6.0"));
-        let starts = Server::ALL.map(|server| (server, server.starts_on_restored(&meta)));
+        let starts = Line::ALL.map(|server| (server, server.starts_on_restored(&meta)));
         assert_eq!(
             refusing(starts).unwrap(),
             "3.5.37 (a downgrade to 3.6.0 is in progress), 3.6.18 (the db has storage version 3.7.0)"
         );
-        assert_eq!(refusing([(Server::V3_4, Ok(()))]), None);
+        assert_eq!(refusing([(Line::V3_4, Ok(()))]), None);
     }
 }

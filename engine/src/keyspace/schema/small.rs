@@ -9,7 +9,12 @@ use crate::{
 
 /// A server raises the time to live of a lease to one and a half election timeouts, which no file
 /// records. It accepts a timeout of up to 50 seconds, so it never raises one beyond this.
-pub(crate) const MAX_RAISED_TTL: i64 = 75;
+const MAX_RAISED_TTL: i64 = 75;
+
+/// Returns the TTL of `lease` as far as all members agree on it, whatever their election timeouts.
+pub(crate) fn comparable_ttl(lease: &Lease) -> i64 {
+    lease.ttl.max(MAX_RAISED_TTL)
+}
 
 /// Decodes a protobuf `value`. `message` is the name of its type, for the error.
 pub(super) fn decode<M: prost::Message + Default>(

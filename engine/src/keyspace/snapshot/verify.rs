@@ -441,7 +441,7 @@ fn check_bucket_names(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
         if !item.is_bucket() {
             let message = format!("top-level key {name:?} is a plain value, not a bucket");
             findings.push(Finding::damage(Code::Bucket, place, message));
-        } else if !bucket::ALL.contains(&name.as_str()) {
+        } else if bucket::find(&name).is_none() {
             findings.push(Finding::note(
                 Code::UnknownBucket,
                 place,
@@ -452,9 +452,9 @@ fn check_bucket_names(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
     }
 
     let is_empty = has_no_records(store)?;
-    for name in bucket::ALL.iter().filter(|name| !present.contains(**name)) {
+    for name in bucket::always_present().filter(|name| !present.contains(*name)) {
         let message = format!("bucket {name:?} is missing");
-        findings.push(if !is_empty && [bucket::KEY, bucket::META].contains(name) {
+        findings.push(if !is_empty && [bucket::KEY, bucket::META].contains(&name) {
             Finding::damage(
                 Code::BucketMissing,
                 Place::File,
@@ -473,7 +473,7 @@ fn check_bucket_names(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
 
 /// Whether no bucket contains a record. A server that never joined its cluster leaves such a db.
 fn has_no_records(store: &Store<'_>) -> Result<bool, bolt::Error> {
-    for name in bucket::ALL {
+    for name in bucket::known() {
         if let Some(bucket) = store.bucket(name)?
             && bucket.items().next().transpose()?.is_some()
         {

@@ -16,23 +16,12 @@ use crate::{
     formats::pb::{authpb::User, leasepb::Lease},
     input::replay::{Records, lease::MIN_TTL},
     keyspace::mvcc::{self, KeyIndex, KeySpace},
-    keyspace::schema::{Store, bucket, small::MAX_RAISED_TTL},
+    keyspace::schema::{Store, bucket, small::comparable_ttl},
 };
-
-/// The buckets that only log entries change. A server also writes `cluster`, `members` and `meta`
-/// when it starts.
-const REPLICATED_BUCKETS: [&str; 6] = [
-    bucket::ALARM,
-    bucket::AUTH,
-    bucket::AUTH_ROLES,
-    bucket::AUTH_USERS,
-    bucket::LEASE,
-    bucket::MEMBERS_REMOVED,
-];
 
 const MAX_LISTED_RECORDS: usize = 20;
 
-/// Reports the records of the [`REPLICATED_BUCKETS`] that differ between a db and the one rebuilt
+/// Reports the records of the [`bucket::names(|known| !known.is_written_locally)`] that differ between a db and the one rebuilt
 /// from its WAL. Ignores the passwords of `resalted_users`, which the replay has hashed with
 /// another salt.
 pub(super) fn compare_with_rebuilt_buckets(
@@ -42,7 +31,7 @@ pub(super) fn compare_with_rebuilt_buckets(
 ) -> Result<Vec<Finding>, bolt::Error> {
     let mut findings = Vec::new();
 
-    for bucket_name in REPLICATED_BUCKETS {
+    for bucket_name in bucket::names(|known| !known.is_written_locally) {
         let db_bucket = from_db.bucket(bucket_name)?;
         let wal_bucket = from_wal.bucket(bucket_name)?;
 
@@ -88,7 +77,7 @@ pub(super) fn differing_non_key_records<'a>(
 ) -> Result<Vec<Vec<u8>>, bolt::Error> {
     let mut record_names = Vec::new();
 
-    for bucket_name in REPLICATED_BUCKETS {
+    for bucket_name in bucket::names(|known| !known.is_written_locally) {
         let left_bucket = left.bucket(bucket_name)?;
         let right_bucket = right.bucket(bucket_name)?;
         for pair in pair_by_key(left_bucket.as_ref(), right_bucket.as_ref()) {
@@ -278,7 +267,7 @@ fn replicated_parts_differ(bucket_name: &str, left: &[u8], right: &[u8]) -> bool
     if bucket_name == bucket::LEASE
         && let (Ok(left), Ok(right)) = (Lease::decode(left), Lease::decode(right))
     {
-        let comparable = |lease: Lease| (lease.id, lease.ttl.max(MAX_RAISED_TTL));
+        let comparable = |lease: Lease| (lease.id, comparable_ttl(&lease));
         return comparable(left) != comparable(right);
     }
     replicated_part(bucket_name, left) != replicated_part(bucket_name, right)

@@ -18,7 +18,7 @@ use crate::{
     input::replay::BootError,
     keyspace::schema::{
         MetaRecords,
-        servers::{Obstacle, Release, Server},
+        servers::{Line, Obstacle, Release},
     },
 };
 
@@ -75,7 +75,7 @@ impl ServerStart {
     /// Predicts the start of `release` on a member's files. `findings` must be those of all checks
     /// of these files.
     pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], release: Release) -> Self {
-        let etcd_release = release.server;
+        let etcd_release = release.line;
         let obstacle = opened.start_obstacle(release);
         let problem = find_db_open_problem(opened, etcd_release);
         if problem.is_none()
@@ -96,7 +96,7 @@ impl ServerStart {
         // Only the node's settings show whether the limit was raised from its default of 1.
         const DEFAULT_MAX_LEARNERS: usize = 1;
         let learners = opened.learners_on_disk();
-        if problem.is_none() && etcd_release >= Server::V3_6 && learners > DEFAULT_MAX_LEARNERS {
+        if problem.is_none() && etcd_release >= Line::V3_6 && learners > DEFAULT_MAX_LEARNERS {
             let why = format!(
                 "the db lists {learners} learners, so etcd only starts with \
                  --max-learners={learners} or higher"
@@ -116,7 +116,7 @@ impl ServerStart {
     pub(crate) fn after_restore(
         meta: &MetaRecords,
         findings: &[Finding],
-        etcd_release: Server,
+        etcd_release: Line,
     ) -> Self {
         let problem = match etcd_release.starts_on_restored(meta) {
             Err(obstacle) => start_fails(obstacle),
@@ -149,7 +149,7 @@ impl ServerStart {
         self.outcome == StartOutcome::Starts || self.max_learners.is_some()
     }
 
-    fn new(etcd_release: Server, problem: Option<StartProblem>) -> Self {
+    fn new(etcd_release: Line, problem: Option<StartProblem>) -> Self {
         Self::for_version(etcd_release.version().to_owned(), problem)
     }
 
@@ -165,7 +165,7 @@ impl ServerStart {
 }
 
 /// Finds damage on which bbolt gives up when it opens the db.
-fn find_db_open_problem(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
+fn find_db_open_problem(opened: &Opened, etcd_release: Line) -> Option<StartProblem> {
     let db_path = &opened.member_files()?.db;
     match opened.db_state()? {
         DbState::Missing if db_path.is_symlink() => start_fails("the db is a broken symlink"),
@@ -188,8 +188,8 @@ fn find_db_open_problem(opened: &Opened, etcd_release: Server) -> Option<StartPr
 /// Without a stored freelist, bbolt visits every page of the tree when it opens a file, and panics
 /// on a page of the wrong type. The bbolt of etcd 3.4 does not compare page ids, and accepts a page
 /// with further flags.
-fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Server) -> bool {
-    let validates_page_headers = etcd_release > Server::V3_4;
+fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Line) -> bool {
+    let validates_page_headers = etcd_release > Line::V3_4;
     let is_fatal = |finding: &Finding| match finding.code {
         Code::PageType | Code::PageId => validates_page_headers,
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
@@ -205,13 +205,13 @@ fn is_member_list_problem(start_failure: &Obstacle) -> bool {
     )
 }
 
-fn find_unsupported_downgrade(meta: &MetaRecords, etcd_release: Server) -> Option<StartProblem> {
+fn find_unsupported_downgrade(meta: &MetaRecords, etcd_release: Line) -> Option<StartProblem> {
     let why = etcd_release.unsupported_downgrade(meta)?;
     Some(StartProblem { outcome: StartOutcome::Unsupported, why })
 }
 
 /// Finds a problem that the WAL has by itself, regardless of how it fits the db.
-fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
+fn find_wal_problem(opened: &Opened, etcd_release: Line) -> Option<StartProblem> {
     let Some(wal) = opened.wal() else { return outcome_unknown("the WAL was not read") };
     if wal.segments == 0 {
         return outcome_unknown("there is no WAL, so etcd would start as a new member");
@@ -234,7 +234,7 @@ fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProble
         let why = "the WAL is damaged";
         return if damage.is_always_fatal() { start_fails(why) } else { outcome_unknown(why) };
     }
-    if wal.oversized.is_some() && etcd_release == Server::V3_4 {
+    if wal.oversized.is_some() && etcd_release == Line::V3_4 {
         return start_fails("the WAL contains a record of 10 MiB or more");
     }
     None
@@ -253,7 +253,7 @@ fn was_first_start_interrupted(opened: &Opened) -> bool {
 }
 
 /// Finds a reason why etcd may be unable to continue the db with its raft snapshot and WAL.
-fn find_db_wal_mismatch(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
+fn find_db_wal_mismatch(opened: &Opened, etcd_release: Line) -> Option<StartProblem> {
     let uses_leader_db = uses_db_from_leader(opened);
     let db_state = opened.db_state()?;
     if db_state == DbState::Damaged || (uses_leader_db && db_state != DbState::Sound) {

@@ -184,7 +184,7 @@ pub(super) struct ReplayResult {
     /// Whether a revocation deleted keys, although the bucket `key` should already reflect it.
     pub did_keys_outlive_their_lease: bool,
     pub committed_revision: i64,
-    pub first_denied_since_3_5_36: Option<u64>,
+    pub first_unknown_outcome: Option<replay::UnknownOutcome>,
 }
 
 /// Brings each bucket of `start_db` to the end of `plan`. The groups of buckets can be at different
@@ -234,13 +234,13 @@ pub(super) fn replay_joined_wal(
     // An empty entry only advances the consistent index.
     state.apply(plan.last_index, last_term, &Decoded::Empty)?;
 
-    let first_denied_since_3_5_36 = state.first_denied_since_3_5_36();
+    let first_unknown_outcome = state.first_unknown_outcome();
     let patch = replay::patch(&db, state)?;
     Ok(ReplayResult {
         patch,
         did_keys_outlive_their_lease,
         committed_revision,
-        first_denied_since_3_5_36,
+        first_unknown_outcome,
     })
 }
 

@@ -14,7 +14,7 @@ use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
     input::member::Error,
-    input::replay::unknown_outcome_finding,
+    input::replay::UnknownOutcome,
     keyspace::snapshot::{Image, Verification, verify},
 };
 
@@ -99,8 +99,8 @@ fn build_and_verify<'a>(
         }
 
         if verification.is_usable() {
-            let denied_entry = replay.first_denied_since_3_5_36;
-            report.unverified_data.extend(denied_entry.map(unknown_outcome_finding));
+            let unknown_outcome = replay.first_unknown_outcome;
+            report.unverified_data.extend(unknown_outcome.map(UnknownOutcome::finding));
             let is_complete = report.is_complete();
             let db = if is_complete { db } else { record_gaps(db, merged, &plan)? };
             let entries = merged.wal.entries_between(0, plan.last_index).to_vec();

@@ -17,6 +17,7 @@ use crate::{
     forensics::salvage::{SalvagedBucket, SalvagedCommit},
     formats::pb::{authpb::User, entry::Decoded, leasepb::Lease},
     keyspace::rewrite::Records,
+    keyspace::schema::small::comparable_ttl,
     keyspace::schema::{auth, bucket},
 };
 
@@ -43,15 +44,14 @@ impl NonKeyBucketGroup {
         }
     }
 
-    pub fn bucket_names(self) -> &'static [&'static str] {
-        match self {
+    pub fn bucket_names(self) -> impl Iterator<Item = &'static str> {
+        bucket::names(move |known| match known.part {
+            bucket::Part::Keys => false,
             // An alarm refuses a grant.
-            Self::LeasesAndAlarms => &[bucket::ALARM, bucket::LEASE],
-            Self::Auth => &[bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS],
-            Self::MembershipAndMeta => {
-                &[bucket::CLUSTER, bucket::MEMBERS, bucket::MEMBERS_REMOVED, bucket::META]
-            }
-        }
+            bucket::Part::Leases | bucket::Part::Alarms => self == Self::LeasesAndAlarms,
+            bucket::Part::Auth => self == Self::Auth,
+            bucket::Part::Cluster => self == Self::MembershipAndMeta,
+        })
     }
 
     /// Returns the group that `entry` can change, or `None` if it is only about keys.
@@ -286,8 +286,7 @@ impl MergedBucketCopies {
     /// program.
     fn add_unknown_buckets(&mut self, commit: &SalvagedCommit) {
         for (name, table) in &commit.non_key_buckets {
-            let is_known = bucket::ALL.iter().any(|known| known.as_bytes() == name);
-            if !is_known {
+            if bucket::find(name).is_none() {
                 self.is_complete &= table.lost_key_ranges.is_empty();
                 self.buckets.insert(name.clone(), table.records.clone());
             }
@@ -368,8 +367,8 @@ fn are_values_equivalent(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
     match bucket_name {
         // A flag of its server decides whether a member stores the remaining time of a lease.
         bucket::LEASE => {
-            let granted_ttl = |value: &[u8]| Lease::decode(value).map(|lease| lease.ttl);
-            granted_ttl(left) == granted_ttl(right)
+            let ttl = |value: &[u8]| Lease::decode(value).map(|lease| comparable_ttl(&lease));
+            ttl(left) == ttl(right)
         }
         // Each member of etcd 3.4 salts a password itself.
         bucket::AUTH_USERS => {

@@ -17,7 +17,7 @@ use crate::{
             wire::EntryRef,
         },
     },
-    keyspace::schema::{Store, auth, bucket, small::MAX_RAISED_TTL},
+    keyspace::schema::{Store, auth, bucket, small::comparable_ttl},
 };
 
 /// Identifies a record of a db.
@@ -177,7 +177,10 @@ impl LeasesAndAuth {
     pub fn read(store: &Store<'_>) -> Result<Self, bolt::Error> {
         let mut records = BTreeMap::new();
         let mut password_hashes = BTreeMap::new();
-        for bucket_name in [bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
+        let has_such_records = |known: &bucket::Known| {
+            matches!(known.part, bucket::Part::Leases | bucket::Part::Auth) && !known.has_settings
+        };
+        for bucket_name in bucket::names(has_such_records) {
             for item in store.bucket(bucket_name)?.iter().flat_map(Bucket::items) {
                 let item = item?;
                 let record_id = RecordId { bucket: bucket_name, key: item.key.to_vec() };
@@ -192,7 +195,7 @@ impl LeasesAndAuth {
                 {
                     // The flags of its server decide whether a member stores the remaining time,
                     // and how far it raises a short time to live.
-                    lease.ttl.max(MAX_RAISED_TTL).to_be_bytes().to_vec()
+                    comparable_ttl(&lease).to_be_bytes().to_vec()
                 } else {
                     item.value.to_vec()
                 };

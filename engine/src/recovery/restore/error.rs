@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::{IdentityError, ReleaseLine, UrlError};
+use super::{IdentityError, UrlError};
+use crate::keyspace::schema::servers::Line;
 use crate::{
     base::finding::counted,
     base::progress::Interrupted,
@@ -119,7 +120,7 @@ pub enum Error {
     )]
     ReleaseLacks {
         /// The wanted release.
-        release: ReleaseLine,
+        release: Line,
         /// What it lacks.
         what: String,
     },

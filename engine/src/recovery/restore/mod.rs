@@ -49,4 +49,3 @@ pub use identity::{IdentityError, Member};
 #[cfg(feature = "kube")]
 pub(crate) use owner::dir_owner_if_run_as_root;
 pub use plan::{Contents, Options, Target};
-pub use rescue::ReleaseLine;

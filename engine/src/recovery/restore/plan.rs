@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl, ReleaseLine,
+    Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl,
     owner::dir_owner_if_run_as_root,
     place::{MemberPaths, TargetLayout},
 };
+use crate::keyspace::schema::servers::Line;
 use crate::{
     base::ids::StableHasher,
     base::staging::{Owner, check_parent, followed},
@@ -126,9 +127,9 @@ pub struct Contents {
     pub allow_redacted: bool,
     /// The release that must start on the data, although a later one wrote it. This also ends a
     /// downgrade.
-    pub for_etcd: Option<ReleaseLine>,
+    pub for_etcd: Option<Line>,
     /// The oldest release that the manifests of the nodes name.
-    pub(crate) server: Option<crate::keyspace::schema::servers::Server>,
+    pub(crate) server: Option<Line>,
 }
 
 impl Contents {
@@ -160,7 +161,7 @@ impl Contents {
         // Without these two options, the hash stays that of the releases that lacked them.
         if self.disable_auth || self.for_etcd.is_some() {
             hasher.fixed(&[self.disable_auth.into()]);
-            hasher.optional(self.for_etcd.map(|line| line.minor().to_le_bytes()));
+            hasher.optional(self.for_etcd.map(|line| line.numbers().1.to_le_bytes()));
         }
     }
 }

@@ -1,46 +1,27 @@
 //! The two changes that let a user back into a store: authentication off, and the version marks of
 //! an earlier release.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use super::Error;
 use crate::{
     base::raw::Raw,
     keyspace::rewrite::Records,
-    keyspace::schema::{
-        MetaRecords, SETTINGS, Store, auth, bucket, meta::Version, servers::Server,
-    },
+    keyspace::schema::{MetaRecords, SETTINGS, Store, auth, bucket, meta::Version, servers::Line},
 };
 
-/// A release line of etcd, from 3.4 to 3.7. It is parsed from a text such as `3.6`, `3.6.16` or
-/// `v3.6.5-0`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ReleaseLine {
-    minor: u64,
-}
-
-impl ReleaseLine {
-    const NEWEST: Self = Self { minor: 7 };
-
-    /// Returns the minor version, such as 6 for etcd 3.6.
-    pub(crate) fn minor(self) -> u64 {
-        self.minor
-    }
-
+impl Line {
     fn is_older_than(self, version: &str) -> bool {
         Version::parse(version)
-            .is_some_and(|version| (version.major, version.minor) > (3, self.minor))
+            .is_some_and(|version| (version.major, version.minor) > self.numbers())
     }
 
     /// Lowers the versions in `meta` to this line, as a downgrade does. No record changed its form
     /// between these lines. Source: etcd `server/storage/schema/schema.go`.
     pub(super) fn lower_versions(self, meta: &mut MetaRecords) {
-        const FIRST_MINOR_WITH_STORAGE_VERSION: u64 = 6;
-
         let target_version = format!("{self}.0");
         if meta.storage_version.as_deref().is_some_and(|version| self.is_older_than(version)) {
-            meta.storage_version =
-                (self.minor >= FIRST_MINOR_WITH_STORAGE_VERSION).then(|| target_version.clone());
+            meta.storage_version = (self >= Self::V3_6).then(|| target_version.clone());
         }
         if meta.cluster_version.as_deref().is_some_and(|version| self.is_older_than(version)) {
             meta.cluster_version = Some(target_version);
@@ -55,25 +36,22 @@ impl ReleaseLine {
     ) -> Result<(), Error> {
         let unsupported = |what: String| Err(Error::ReleaseLacks { release: self, what });
         let mut versions = meta.storage_version.iter().chain(&meta.cluster_version);
-        if let Some(version) = versions.find(|version| Self::NEWEST.is_older_than(version)) {
+        if let Some(version) = versions.find(|version| Self::V3_7.is_older_than(version)) {
             return unsupported(format!("the format of etcd {version}"));
         }
 
-        let is_among = |known_names: &[&str], key: &[u8]| {
-            known_names.iter().any(|known| known.as_bytes() == key)
-        };
         for item in store.db().root().items() {
             let name = item?.key;
-            if !is_among(&bucket::ALL, name) {
+            if bucket::find(name).is_none_or(|known| known.since > self) {
                 return unsupported(format!("the bucket \"{}\"", name.escape_ascii()));
             }
         }
 
-        for name in [bucket::META, bucket::CLUSTER, bucket::AUTH] {
+        for name in bucket::names(|known| known.has_settings) {
             let Some(settings) = store.bucket(name)? else { continue };
             for item in settings.items() {
                 let key = item?.key;
-                if !is_among(&SETTINGS, key) {
+                if SETTINGS.iter().all(|known| known.as_bytes() != key) {
                     return unsupported(format!(
                         "the setting \"{}\" in {name}",
                         key.escape_ascii()
@@ -85,18 +63,11 @@ impl ReleaseLine {
     }
 }
 
-impl FromStr for ReleaseLine {
+impl FromStr for Line {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let (_, minor) = Server::of_version(text).ok_or(Error::UnknownRelease)?.line();
-        Ok(Self { minor })
-    }
-}
-
-impl fmt::Display for ReleaseLine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "3.{}", self.minor)
+        Self::of_version(text).ok_or(Error::UnknownRelease)
     }
 }
 

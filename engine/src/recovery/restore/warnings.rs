@@ -11,7 +11,7 @@ use crate::{
     keyspace::schema::{
         MetaRecords, Store, auth, bucket, members,
         meta::{self, Downgrade},
-        servers::{self, Server},
+        servers::{self, Line},
         small,
     },
     recovery::voters::NewMembership,
@@ -276,7 +276,7 @@ fn check_downgrade(meta: &MetaRecords) -> Option<Finding> {
 
 /// Warns if the release in the manifest does not start on the restored data. Otherwise notes the
 /// tested releases that do not.
-fn check_server_releases(meta: &MetaRecords, manifest_server: Option<Server>) -> Option<Finding> {
+fn check_server_releases(meta: &MetaRecords, manifest_server: Option<Line>) -> Option<Finding> {
     if let Some(Err(why)) = manifest_server.map(|server| server.starts_on_restored(meta)) {
         let message = format!(
             "the etcd release in the manifest's image will not start with the restored data because {why}. Change the image, or specify that release when you restore"
@@ -284,8 +284,8 @@ fn check_server_releases(meta: &MetaRecords, manifest_server: Option<Server>) ->
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }
 
-    let start_results = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
-    let is_supported = |server: &Server| server.unsupported_downgrade(meta).is_none();
+    let start_results = Line::ALL.map(|server| (server, server.starts_on_restored(meta)));
+    let is_supported = |server: &Line| server.unsupported_downgrade(meta).is_none();
     let working_releases =
         start_results.iter().filter(|(server, result)| result.is_ok() && is_supported(server));
     let working_releases: Vec<&str> =

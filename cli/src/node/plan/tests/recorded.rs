@@ -1,7 +1,7 @@
 //! One row for each situation. A row names a file in `testdata/observations`, and may change fields
 //! as `/POINTER=JSON`.
 
-use etcdsnap_engine::{internal::node::Action, jobs::doctor::Server};
+use etcdsnap_engine::{internal::node::Action, jobs::doctor::Line};
 use serde_json::Value;
 
 use super::parse_request;
@@ -240,11 +240,8 @@ fn a_request_gets_its_actions_or_its_refusal() {
 }
 
 fn fake_facts_for_input_of(command: &str) -> NewDataFacts {
-    let mut facts = NewDataFacts {
-        has_kubernetes: true,
-        release: Some(Server::V3_4),
-        ..NewDataFacts::default()
-    };
+    let mut facts =
+        NewDataFacts { has_kubernetes: true, release: Some(Line::V3_4), ..NewDataFacts::default() };
 
     if command.contains("/app") {
         facts.has_kubernetes = false;

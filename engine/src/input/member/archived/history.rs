@@ -81,10 +81,8 @@ pub(super) fn merge_key_history(
     }
 
     let newest_store = Store::new(newest_state.database()?);
-    let mut sorted_buckets = bucket::ALL;
-    // This puts `key` before `meta`, whose compacted revision is found while the keys are written.
-    sorted_buckets.sort_unstable();
-    for name in sorted_buckets {
+    // `key` comes before `meta`, whose compacted revision is found while the keys are written.
+    for name in bucket::known() {
         let mut bucket_writer = writer.bucket(name.as_bytes(), BucketOptions::default())?;
         let put = &mut |key: &[u8], value: &[u8]| bucket_writer.put(key, value);
         if name == bucket::KEY {

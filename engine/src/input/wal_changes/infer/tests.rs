@@ -89,7 +89,7 @@ impl Member {
         let mut is_intact = true;
         let mut writer = Writer::new(std::io::Cursor::new(Vec::new()), Options::default()).unwrap();
         let small = self.state.changed_small_buckets();
-        for name in bucket::ALL {
+        for name in bucket::always_present() {
             let mut records = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
             for (key, value) in small.iter().filter(|it| it.0 == name).flat_map(|it| &it.1) {
                 records.put(key, value).unwrap();

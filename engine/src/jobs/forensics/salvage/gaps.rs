@@ -47,7 +47,7 @@ fn gaps_of(report: &Report, latest_revision: i64, is_replay_doubtful: bool) -> S
     let incomplete_buckets = report.buckets.iter().filter(|saved| {
         saved.from != BucketFrom::Tree
             && saved.name != bucket::KEY
-            && bucket::ALL.contains(&&*saved.name)
+            && bucket::find(&saved.name).is_some()
     });
     let mut record = SalvageRecord {
         finished_compaction: report.compact_revision.max(0),

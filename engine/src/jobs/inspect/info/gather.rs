@@ -257,7 +257,7 @@ fn predict_starts(input: &Input, findings: &[Finding]) -> Vec<Server> {
     let settings = input.database().ok().and_then(|db| MetaRecords::read(&Store::new(db)).ok());
     let (meta, _) = settings.unwrap_or_default();
 
-    let predictions = servers::Server::ALL.map(|server| {
+    let predictions = servers::Line::ALL.map(|server| {
         let ServerStart { outcome, why, .. } = match input.located().member {
             Some(_) => ServerStart::on_data_dir(input, findings, server.into()),
             None => ServerStart::after_restore(&meta, findings, server),

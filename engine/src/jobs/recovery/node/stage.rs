@@ -30,7 +30,7 @@ use crate::{
         },
     },
     keyspace::mvcc::{REVISION_BUMP_UNIT, ROUND_BUMP_UNIT, bump_past},
-    keyspace::schema::{MetaRecords, Store, servers::Server},
+    keyspace::schema::{MetaRecords, Store, servers::Line},
     recovery::restore::Target,
     recovery::start_command::fits_quota,
 };
@@ -74,7 +74,7 @@ pub struct Staged {
     /// When the cluster had this state, if the data shows it.
     pub time: Option<Time>,
     /// The oldest release of etcd among the members that wrote it.
-    pub release: Option<Server>,
+    pub release: Option<Line>,
     /// The differences from the present data, if [`Order::goes_back`] is set and that data can be
     /// read.
     pub going_back: Option<GoingBack>,
@@ -88,7 +88,7 @@ struct StateSummary {
     fit: Vec<Finding>,
     landmarks: Objects,
     time: Option<Time>,
-    release: Option<Server>,
+    release: Option<Line>,
     going_back: Option<GoingBack>,
     versions: Versions,
 }
@@ -318,7 +318,7 @@ impl Node {
                 .0
                 .cluster_version
                 .as_deref()
-                .and_then(Server::of_version),
+                .and_then(Line::of_version),
             going_back: order
                 .goes_back
                 .then(|| self.going_back(input, revision, &order.restore.reading, progress))
@@ -349,7 +349,7 @@ impl Node {
         };
         plan.bump_revision = plan.bump_revision.max(ROUND_BUMP_UNIT.unsigned_abs());
         (plan.contents.clear_alarms, plan.contents.server, plan.owner) =
-            (true, self.release.map(|release| release.server), self.owner);
+            (true, self.release.map(|release| release.line), self.owner);
 
         if options.dry_run || self.require_space(Some(max_db_bytes)).is_err() {
             let measured = write(&restore::Options { dry_run: true, ..options.clone() });

@@ -79,7 +79,7 @@ fn file_with_free_pages(is_value_nested: bool) -> Vec<u8> {
         kept.put(b"k", &[0xAA; 100_000]).unwrap();
     }
     writer.bucket(b"2 freed", Default::default()).unwrap().put(b"k", &[0xBB; 100_000]).unwrap();
-    for name in bucket::ALL {
+    for name in bucket::always_present() {
         writer.bucket(name.as_bytes(), Default::default()).unwrap().close().unwrap();
     }
     let (mut file, _) = writer.finish().unwrap().seal(TxId(2)).unwrap();

@@ -42,7 +42,7 @@ use crate::{
         reading::json,
         writing::{OutputKind, file_target, report_remains, require_outside_input, sources},
     },
-    keyspace::schema::servers::Server,
+    keyspace::schema::servers::Line,
     kubernetes::manifest::{Change, Copied},
     recovery::restore::{InitialCluster, Target},
     recovery::voters::Settings,
@@ -186,7 +186,7 @@ pub struct Node {
     owner: Option<Owner>,
     /// The release of etcd, if the image of a static pod names it.
     #[serde(skip)]
-    release: Option<Server>,
+    release: Option<Line>,
 }
 
 impl Node {

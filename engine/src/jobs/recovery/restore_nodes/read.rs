@@ -134,7 +134,7 @@ impl MemberManifest {
         };
         match &manifest {
             Launcher::Service(..) => {}
-            Launcher::Pod(_, Ok(release)) => node.release = Some(release.server),
+            Launcher::Pod(_, Ok(release)) => node.release = Some(release.line),
             Launcher::Pod(_, Err(why)) => node.warnings.push(format!(
                 "cannot tell whether this node's etcd can start with the restored data: {why}. Compare the output of `etcd --version` with the release that wrote the data"
             )),

@@ -210,7 +210,7 @@ impl Member for Endpoint {
     fn snapshot(&self, out: &mut dyn Write) -> io::Result<()> {
         let cluster = self.answering(true)?;
         let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
-        for name in bucket::ALL {
+        for name in bucket::always_present() {
             let mut records = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
             for (key, value) in cluster.bucket(name) {
                 records.put(&key, &value).unwrap();

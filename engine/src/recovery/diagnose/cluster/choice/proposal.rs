@@ -4,7 +4,7 @@ use super::candidate::RecoveryCandidate;
 use crate::{
     formats::pb::wire::EntryRef,
     input::member::Opened,
-    input::replay::unknown_outcome_finding,
+    input::replay::UnknownOutcome,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::inputs::RecoveryInputs,
     recovery::input_index::InputIndex,
@@ -62,7 +62,7 @@ impl RecoveryProposal {
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
         let has_db_wal_conflict = facts.has_db_wal_conflict();
 
-        let denied_entry = opened.wal_replay().and_then(|replay| replay.first_denied_since_3_5_36);
+        let unknown_outcome = opened.wal_replay().and_then(|replay| replay.first_unknown_outcome);
 
         let ledger = build_ledger(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
@@ -83,7 +83,7 @@ impl RecoveryProposal {
             }
         }
 
-        if let Some(finding) = denied_entry.map(unknown_outcome_finding)
+        if let Some(finding) = unknown_outcome.map(UnknownOutcome::finding)
             && !candidate.remaining_damage.contains(&finding)
         {
             candidate.remaining_damage.push(finding);

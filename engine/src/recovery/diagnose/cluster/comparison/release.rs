@@ -7,8 +7,8 @@ use crate::{
     base::finding::joined_with_and,
     base::finding::{self, Code, Finding, Place},
     input::member::Opened,
-    input::replay::{Base, Line},
-    keyspace::schema::servers::{Obstacle, Release, Server},
+    input::replay::Base,
+    keyspace::schema::servers::{Line, Obstacle, Release},
     recovery::diagnose::{ServerStart, Verdict},
 };
 
@@ -95,7 +95,7 @@ impl Examined {
         // A new member's WAL may be too short to show its release, but its cluster is never newer.
         let by_files = self.release_that_wrote_files().map(|release| release.to_string());
         let versions = [by_files, self.etcd_version()].into_iter().flatten();
-        let server = versions.filter_map(|version| Server::of_version(&version)).max()?;
+        let server = versions.filter_map(|version| Line::of_version(&version)).max()?;
         Some(ServerStart::on_data_dir(opened, findings, Release::in_line_of(server)))
     }
 
@@ -109,7 +109,7 @@ impl Examined {
         if is_target_already_running {
             return None;
         }
-        let target_release = requested_release.map_or(writing_release, |it| it.server.into());
+        let target_release = requested_release.map_or(writing_release, |it| it.line);
 
         let compatibilities = self.release_compatibilities(requested_release);
         let Some(target) = compatibilities.iter().find(|result| result.release == target_release)
@@ -197,10 +197,10 @@ impl Examined {
 
         let mut compatibilities = Vec::new();
         for (server, start_result) in opened.starts() {
-            let requested = requested.filter(|release| release.server == server);
+            let requested = requested.filter(|release| release.line == server);
             let release = requested.unwrap_or(Release::in_line_of(server));
             compatibilities.push(ReleaseCompatibility {
-                release: server.into(),
+                release: server,
                 obstacle: start_result.err().or_else(|| opened.start_obstacle(release)),
             });
         }
