@@ -24,6 +24,7 @@ use crate::{
         },
         txnpb::TxnRequest,
     },
+    input::replay::Rules,
     input::replay::{
         Line,
         auth::{Auth, CheckError, PermissionChecker},
@@ -94,8 +95,8 @@ impl Served {
             auth.forget_leases();
             let who = user.map(|name| auth.signed_in(name.as_bytes())).unwrap_or_default();
             let view = state.latest()?;
-            let (line, reads) = (Line::V3_6, Reads::Checked);
-            let asking = PermissionChecker { line, reads, auth: &auth, keys: &view, who: &who };
+            let (rules, reads) = (Rules::latest(Line::V3_6), Reads::Checked);
+            let asking = PermissionChecker { rules, reads, auth: &auth, keys: &view, who: &who };
             check(&Caller { served: self, asking, view: &view }, request)
         })
     }

@@ -207,7 +207,7 @@ fn old_rules(dir: &Path) -> Result<()> {
             "etcdsnap save {name} {name}.db; etcdsnap get {name} k --from-wal | grep answered"
         ))?;
         let ran = desk.run(&format!("etcdsnap verify {name} -w json"))?;
-        let is_explained = ran.stdout_text().contains("differently before and after a restart");
+        let is_explained = ran.stdout_text().contains("patch release of etcd or on a restart");
         ensure!(ran.code == Some(0) && is_explained != is_in_db, "{ran}");
     }
     let ran = Desk::new(dir)

@@ -28,10 +28,15 @@ pub fn trials(suite: &mut Suite) {
 }
 
 fn judge(dir: &Path, seeds: &str) -> Result<()> {
+    campaign(dir, &format!("damage draws {seeds}"))
+}
+
+/// Runs a campaign of `testdata/lives`, and keeps its failed cases in `dir`.
+pub fn campaign(dir: &Path, arguments: &str) -> Result<()> {
     let script = repository().join("testdata/lives/run.py");
     link_peers(dir)?;
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" damage draws {seeds} --jobs 2 --keep draws",
+        "python3 -B '{}' peers \"$PROGRAM\" {arguments} --jobs 2 --keep draws",
         script.display()
     ))?;
     Ok(())

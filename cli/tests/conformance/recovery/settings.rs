@@ -7,10 +7,11 @@ use std::{fs, path::Path};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
+use super::damage::campaign;
 use crate::support::{
     gateway::{int, key},
     peers::{Line, Needs},
-    server::{Member, Spec},
+    server::{Member, Spec, free_url},
     suite::Suite,
     workdir::Desk,
 };
@@ -21,6 +22,82 @@ pub fn trials(suite: &mut Suite) {
     suite.add(name, Needs::lines(&[Line::V34]), retried_put);
     let name = "settings::the_db_of_a_hot_copy_is_restored_with_every_write_in_the_copy";
     suite.add(name, Needs::lines(&[Line::V36]), hot_copy);
+    let name = "settings::a_transaction_that_later_patch_releases_deny_is_no_damage";
+    suite.add(name, Needs::lines(&[Line::V34]), permitted_by_early_patch);
+    suite.add("settings::a_second_learner_is_no_damage", Needs::lines(&[Line::V37]), two_learners);
+    let name = "settings::recover_names_a_transaction_that_was_refused_for_its_read";
+    suite.add(name, Needs::lines(&[Line::V36]), failing_read);
+
+    for (name, mode) in [("members", "draws 1 --count 20"), ("copies", "copies 1 --count 3")] {
+        let needs = Needs::lines(&Line::ALL).and_tools(&["python3", "rsync"]);
+        let releases = Line::ALL.map(|line| format!("--etcd {}", line.folder())).join(" ");
+        suite.add(format!("settings::drawn_{name}"), needs, move |dir| {
+            campaign(dir, &format!("settings {mode} {releases}"))
+        });
+    }
+}
+
+fn require_intact(desk: &Desk) -> Result<()> {
+    let commands =
+        ["verify m0", "doctor m0", "save m0 backup.db", "restore m0 --data-dir restored"];
+    commands.iter().try_for_each(|words| desk.ok(&format!("etcdsnap {words}")).map(drop))
+}
+
+fn recover_without_db(desk: &Desk, doubt: &str) -> Result<()> {
+    desk.ok("cp -a m0 no-db; rm no-db/member/snap/db")?;
+    desk.expect("etcdsnap recover no-db --output recovered.db", 1, &[doubt]).map(drop)
+}
+
+fn permitted_by_early_patch(dir: &Path) -> Result<()> {
+    let (desk, member) =
+        (Desk::new(dir), Member::start(Spec::cluster(Line::V34, dir, 1)?.remove(0))?);
+    let mut gateway = member.gateway();
+    gateway.call("auth/role/add", &json!({"name": "app"}))?;
+    let permission = json!({"permType": "WRITE", "key": key(b"/a")});
+    gateway.call("auth/role/grant", &json!({"name": "app", "perm": permission}))?;
+    for user in ["root", "app"] {
+        gateway.call("auth/user/add", &json!({"name": user, "password": "secret"}))?;
+        gateway.call("auth/user/grant", &json!({"user": user, "role": user}))?;
+    }
+    gateway.call("auth/enable", &json!({}))?;
+    gateway.log_in("app", "secret")?;
+    let put = json!({"key": key(b"/a"), "value": key(b"acknowledged"), "prev_kv": true});
+    gateway.call("kv/txn", &json!({"success": [{"request_put": put}]}))?;
+    member.sigterm()?;
+
+    require_intact(&desk)?;
+    recover_without_db(&desk, "only some patch releases")?;
+    ensure!(desk.ok("etcdsnap keys recovered.db")? == "/a\n");
+    Ok(())
+}
+
+fn two_learners(dir: &Path) -> Result<()> {
+    let mut spec = Spec::cluster(Line::V37, dir, 1)?.remove(0);
+    spec.extra = vec!["--max-learners=2".into(), "--strict-reconfig-check=false".into()];
+    let (desk, member) = (Desk::new(dir), Member::start(spec)?);
+    put(&member, "/a", "0")?;
+    let gateway = member.gateway();
+    let add = || {
+        gateway.call("cluster/member/add", &json!({"peerURLs": [free_url()?], "isLearner": true}))
+    };
+    for learner in [add()?, add()?] {
+        gateway.call("cluster/member/remove", &json!({"ID": learner["member"]["ID"]}))?;
+    }
+    member.sigterm()?;
+    require_intact(&desk)
+}
+
+fn failing_read(dir: &Path) -> Result<()> {
+    let (desk, member) =
+        (Desk::new(dir), Member::start(Spec::cluster(Line::V36, dir, 1)?.remove(0))?);
+    let read = json!({"request_range": {"key": key(b"/a"), "revision": "1000"}});
+    let write = json!({"request_put": {"key": key(b"/refused"), "value": key(b"never")}});
+    ensure!(member.gateway().call("kv/txn", &json!({"success": [read, write]})).is_err());
+    put(&member, "/a", "0")?;
+    member.sigterm()?;
+
+    require_intact(&desk)?;
+    recover_without_db(&desk, "refused this transaction")
 }
 
 fn put(member: &Member, name: &str, lease: &str) -> Result<()> {
@@ -50,12 +127,9 @@ fn retried_put(dir: &Path) -> Result<()> {
     put(&member, "/last", "0")?;
     member.sigterm()?;
 
-    for words in ["verify m0", "doctor m0", "save m0 backup.db", "restore m0 --data-dir restored"] {
-        desk.ok(&format!("etcdsnap {words}"))?;
-    }
+    require_intact(&desk)?;
     ensure!(desk.ok("etcdsnap keys backup.db")? == "/first\n/last\n/retried\n");
-    desk.ok("cp -a m0 no-db; rm no-db/member/snap/db")?;
-    desk.expect("etcdsnap recover no-db --output recovered.db", 1, &["etcd 3.4 may have applied"])?;
+    recover_without_db(&desk, "etcd 3.4 may have applied")?;
 
     desk.ok("LC_ALL=C sed -i s/intact/intacx/g m0/member/snap/db")?;
     desk.expect("etcdsnap verify m0", 1, &["DAMAGED"]).map(drop)
@@ -103,9 +177,7 @@ fn raised_ttl(dir: &Path) -> Result<()> {
     desk.ok(&format!("etcdsnap save --endpoints {} online.db", member.client_url))?;
     member.sigterm()?;
 
-    for words in ["verify m0", "doctor m0", "save m0 backup.db", "restore m0 --data-dir restored"] {
-        desk.ok(&format!("etcdsnap {words}"))?;
-    }
+    require_intact(&desk)?;
     desk.ok("cp -a m0 no-db; rm no-db/member/snap/db")?;
     let recovered = desk.json("recover no-db online.db --data-dir recovered")?;
     ensure!(recovered["keys"] == 1, "{recovered}");

@@ -88,7 +88,7 @@ impl<'s> FromStart<'s> {
 
         let revision = self.state.keys().revision();
         let outcome = self.state.apply(entry.index, entry.term, decoded)?;
-        if !self.state.divergent().is_empty() || self.state.first_unknown_outcome().is_some() {
+        if !self.state.divergent().is_empty() || self.state.first_patch_dependent().is_some() {
             return Ok(None);
         }
         if !matches!(outcome, Outcome::Refused(_)) {

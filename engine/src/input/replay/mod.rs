@@ -10,7 +10,8 @@
 //! A *snapfile* is a raft snapshot (a `.snap` file). A *snapshot mark* is the record in the WAL
 //! that gives the term and index of a raft snapshot.
 
-pub mod alarm;
+pub mod admission;
+mod alarm;
 pub mod auth;
 mod base;
 mod boot;
@@ -29,6 +30,7 @@ pub mod password;
 mod reach;
 mod rerun;
 pub(crate) mod restored;
+mod rules;
 mod run;
 mod servers;
 mod state;
@@ -48,6 +50,7 @@ pub(crate) use listed::DbMembers;
 pub use matching::kin::require_kin;
 pub use reach::Broken;
 pub(crate) use rerun::{InMemoryReplay, RequestWithAmbiguousOutcome};
+pub(crate) use rules::Rules;
 pub(crate) use run::replay_to;
 pub use run::{Notable, NotableKind, Replayed, Report, replay, target};
 pub use servers::Requests;

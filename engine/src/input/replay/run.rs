@@ -8,7 +8,8 @@ use super::{
     image,
     matching::kin,
     password,
-    state::{AmbiguousRequest, DivergentTransaction},
+    state::DivergentTransaction,
+    undecided::Cause,
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
@@ -100,9 +101,10 @@ pub struct Report {
     pub notable: Vec<Notable>,
     /// The first applied transactions that change keys on some members only.
     pub(crate) txns_writing_on_some_members_only: Vec<DivergentTransaction>,
-    /// The first applied request on which two servers of this member disagree.
-    pub(crate) first_request_with_ambiguous_outcome: Option<AmbiguousRequest>,
-    /// The first request that was refused, although etcd may have applied it.
+    /// The first applied request that can have another outcome in the member's db.
+    pub(crate) first_request_with_ambiguous_outcome: Option<UnknownOutcome>,
+    /// The first request for which the result may differ from what etcd has, or would have after a
+    /// start on these files.
     pub(crate) first_unknown_outcome: Option<UnknownOutcome>,
 }
 
@@ -238,7 +240,10 @@ pub(crate) fn replay_to(
     report.password_cost = password::cost(report.resalted.len());
     report.txns_writing_on_some_members_only = state.divergent().to_vec();
     report.first_request_with_ambiguous_outcome = state.first_ambiguous();
-    report.first_unknown_outcome = state.first_unknown_outcome();
+    report.first_unknown_outcome = match boot.base {
+        Base::Empty => state.first_doubt().or_else(|| report.first_txn_refused_by_only_voter()),
+        Base::Db | Base::Received(_) => state.first_patch_dependent(),
+    };
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }
@@ -337,6 +342,18 @@ fn foreign_owner(
 impl Report {
     pub(crate) fn is_member_only_voter(&self) -> bool {
         self.target.alone
+    }
+
+    /// Other voters would have applied such a transaction, so it is only in doubt without them.
+    fn first_txn_refused_by_only_voter(&self) -> Option<UnknownOutcome> {
+        let txn = self.txns_writing_on_some_members_only.first().filter(|_| self.target.alone)?;
+        Some(UnknownOutcome { index: txn.index, revision: txn.revision, cause: Cause::FailingRead })
+    }
+
+    /// Whether etcd may have added a learner that the replay has refused. The limit is a flag since
+    /// 3.6, and up to 3.5.30 a learner no longer counted after an update of its URLs.
+    pub(crate) fn may_lack_learner(&self) -> bool {
+        self.refusals.iter().any(|(_, refusal)| *refusal == Refusal::TooManyLearners)
     }
 
     /// Whether damage or a zeroed sector in the WAL has kept later entries from being applied.

@@ -2,6 +2,7 @@
 
 use super::{
     Error, Line, Refusal,
+    admission::Admission,
     alarm::{Alarms, Permissions, Restrictions},
     auth::Auth,
     image,
@@ -9,7 +10,7 @@ use super::{
     lease::Leases,
     membership::Membership,
     txn::{self, Reads},
-    undecided::{Remedy, Retries, UnknownOutcome},
+    undecided::{Cause, Remedy, Retries, UnknownOutcome},
 };
 use crate::{
     base::progress::Progress,
@@ -52,21 +53,10 @@ pub struct State<'a> {
     /// While the requests of a server other than the member's last one are applied, this is its
     /// release line and that of its successor.
     earlier_server: Option<(Line, Line)>,
-    first_ambiguous: Option<AmbiguousRequest>,
-    first_unknown_outcome: Option<UnknownOutcome>,
+    first_ambiguous: Option<UnknownOutcome>,
+    first_patch_dependent: Option<UnknownOutcome>,
     /// Set while the requests of a running server of etcd 3.4 are applied.
     retries: Option<Retries>,
-}
-
-/// A request that one server of the member accepts and the next one refuses, or the reverse. The
-/// next server applies it again if a crash kept it from the db, and no file says whether that
-/// happened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AmbiguousRequest {
-    /// Raft index of its entry.
-    pub index: u64,
-    /// The revision before the entry.
-    pub revision: i64,
 }
 
 /// A transaction that changes keys on some members only. See [`Reads`].
@@ -127,7 +117,7 @@ impl<'a> State<'a> {
             divergent: Vec::new(),
             earlier_server: None,
             first_ambiguous: None,
-            first_unknown_outcome: None,
+            first_patch_dependent: None,
             retries: None,
         })
     }
@@ -152,10 +142,7 @@ impl<'a> State<'a> {
     /// Applies the following requests by the rules of a freshly started server of `line`. `next` is
     /// the line of its successor.
     pub(super) fn start_server(&mut self, line: Line, next: Option<Line>) {
-        if let Some(AmbiguousRequest { index, .. }) = self.first_retried(0) {
-            self.first_ambiguous = self.first_ambiguous();
-            self.first_unknown_outcome.get_or_insert(UnknownOutcome::Retried { index });
-        }
+        self.first_ambiguous = self.first_ambiguous();
         self.retries = (line == Line::V3_4).then(Retries::default);
         self.earlier_server = next.map(|next| (line, next));
         self.alarms.restart_as(line);
@@ -166,30 +153,40 @@ impl<'a> State<'a> {
         self.earlier_server.map_or(self.line, |(line, _)| line)
     }
 
-    /// The release line and restrictions of the server that applies the current request again if a
-    /// crash keeps it from the db.
-    fn rules_after_crash(&self) -> (Line, Restrictions) {
-        (
-            self.earlier_server.map_or(self.line, |(_, next)| next),
-            self.alarms.restrictions_at_boot(),
-        )
+    /// The server that answered the current request.
+    fn answering_server(&self) -> Admission {
+        Admission::new(self.answering_line(), self.alarms.restrictions())
     }
 
-    /// The first request on which two servers of the member disagree.
-    pub(super) fn first_ambiguous(&self) -> Option<AmbiguousRequest> {
-        self.first_ambiguous.into_iter().chain(self.first_retried(0)).min_by_key(|it| it.index)
+    /// The server that applies the current request again if a crash keeps it from the db.
+    fn server_after_crash(&self) -> Admission {
+        let line = self.earlier_server.map_or(self.line, |(_, next)| next);
+        Admission::new(line, self.alarms.restrictions_at_boot())
     }
 
-    fn first_retried(&self, min_revision: i64) -> Option<AmbiguousRequest> {
-        self.retries.as_ref()?.first_after_restart(min_revision)
+    fn admits(&self, server: Admission, request: &InternalRaftRequest) -> Result<bool, Error> {
+        Ok(server.check(request, &self.auth, &self.keys)?.is_ok())
     }
 
-    /// The first request that was refused here, but that etcd may have applied, or would apply at
-    /// its next start.
-    pub(crate) fn first_unknown_outcome(&self) -> Option<UnknownOutcome> {
-        let at_next_start = self.first_retried(self.keys.revision());
-        let at_next_start = at_next_start.map(|it| UnknownOutcome::Retried { index: it.index });
-        self.first_unknown_outcome.or(at_next_start)
+    /// The first request that can have another outcome in the member's db than here.
+    pub(super) fn first_ambiguous(&self) -> Option<UnknownOutcome> {
+        self.first_ambiguous_or_retried(0)
+    }
+
+    /// Like [`Self::first_ambiguous`], without the retries that a later write has ruled out. The
+    /// current server has not restarted, so its clients have seen what the replay gives.
+    pub(super) fn first_doubt(&self) -> Option<UnknownOutcome> {
+        self.first_ambiguous_or_retried(self.keys.revision())
+    }
+
+    fn first_ambiguous_or_retried(&self, min_revision: i64) -> Option<UnknownOutcome> {
+        let retried = self.retries.as_ref().and_then(|it| it.first_after_restart(min_revision));
+        self.first_ambiguous.into_iter().chain(retried).min_by_key(|it| it.index)
+    }
+
+    /// The first request that another patch release of the server would have treated differently.
+    pub(crate) fn first_patch_dependent(&self) -> Option<UnknownOutcome> {
+        self.first_patch_dependent
     }
 
     /// Returns the release line whose rules apply.
@@ -277,36 +274,53 @@ impl<'a> State<'a> {
             return Ok(Ok(()));
         }
 
-        let restrictions = self.alarms.restrictions();
-        self.note_divergent(index, restrictions, request)?;
-        let line = self.answering_line();
-        let admitted = self.check_admission((line, restrictions), request)?;
-        let ambiguous = AmbiguousRequest { index, revision: self.keys.revision() };
-        if self.first_ambiguous.is_none()
-            && let next = self.rules_after_crash()
-            && next != (line, restrictions)
-            && self.check_admission(next, request)?.is_ok() != admitted.is_ok()
-        {
-            self.first_ambiguous = Some(ambiguous);
-        }
-        if restrictions.permissions == Permissions::CheckedSince3_5_36
-            && admitted.is_err()
-            && check_alarms(line, restrictions, request).is_ok()
-            && !only_reads(request)
-        {
-            self.first_ambiguous.get_or_insert(ambiguous);
-            self.first_unknown_outcome.get_or_insert(UnknownOutcome::DeniedAfterAlarm { index });
-        }
+        let (server, revision) = (self.answering_server(), self.keys.revision());
+        self.note_divergent(index, server.restrictions, request)?;
+        let admitted = server.check(request, &self.auth, &self.keys)?;
+        self.note_ambiguous(index, request, admitted.is_ok())?;
 
-        let result = if admitted.is_ok() {
-            self.execute(index, Reads::of(line), request)?
-        } else {
-            admitted
-        };
+        let result =
+            if admitted.is_ok() { self.execute(index, server.reads, request)? } else { admitted };
         if let Some(retries) = self.retries.as_mut().filter(|_| !only_reads(request)) {
-            retries.note(ambiguous, request, &result);
+            retries.note((index, revision), request, &result);
         }
         Ok(result)
+    }
+
+    /// Records `request` if another patch release or a restarted server disagrees with `is_applied`.
+    fn note_ambiguous(
+        &mut self,
+        index: u64,
+        request: &InternalRaftRequest,
+        is_applied: bool,
+    ) -> Result<(), Error> {
+        if self.first_patch_dependent.is_some() {
+            return Ok(());
+        }
+        let (server, revision) = (self.answering_server(), self.keys.revision());
+        let disagrees = |other: Admission| -> Result<bool, Error> {
+            Ok(other != server
+                && !only_reads(request)
+                && self.admits(other, request)? != is_applied)
+        };
+
+        let mut cause = None;
+        for other in server.of_other_patches(request, &self.auth) {
+            if disagrees(other)? {
+                let is_after_alarm = !is_applied && other.restrictions != server.restrictions;
+                cause = Some(match is_after_alarm && server.check_alarms(request).is_ok() {
+                    true => Cause::DeniedAfterAlarm,
+                    false => Cause::PatchRelease { is_applied },
+                });
+            }
+        }
+        let after_crash =
+            disagrees(self.server_after_crash())?.then_some(Cause::Restart { is_applied });
+
+        let outcome = |cause| UnknownOutcome { index, revision, cause };
+        self.first_patch_dependent = cause.map(outcome);
+        self.first_ambiguous = self.first_ambiguous.or(cause.or(after_crash).map(outcome));
+        Ok(())
     }
 
     /// If a server of etcd 3.4 refuses `request` now, returns what it needs to succeed after a
@@ -323,7 +337,7 @@ impl<'a> State<'a> {
             (_, Some(txn)) => txn::check_all(&self.keys, &self.leases, txn, Reads::Dropped)?,
             _ => Ok(()),
         };
-        let result = check_alarms(Line::V3_4, self.alarms.restrictions(), request).and(result);
+        let result = self.answering_server().check_alarms(request).and(result);
         Ok(result.err().as_ref().and_then(Remedy::needed_after))
     }
 
@@ -358,35 +372,31 @@ impl<'a> State<'a> {
         // A read at a given revision can fail, but not every server checks it.
         let txn_with_failing_reads =
             request.txn.as_ref().filter(|txn| txn::keys_depending_on_reads(txn, false).is_some());
-        let passes =
-            |(line, restrictions): (Line, Restrictions), reads: Reads| -> Result<bool, Error> {
-                let txn_result = txn_with_failing_reads
-                    .map(|txn| txn::check_all(&self.keys, &self.leases, txn, reads))
-                    .transpose()?;
-                Ok(txn_result.is_none_or(|it| it.is_ok())
-                    && check_alarms(line, restrictions, request).is_ok()
-                    && (!restrictions.checks_permissions()
-                        || self.auth.permits(line, reads, request, &self.keys)?.is_ok()))
-            };
-
-        let current = (self.answering_line(), self.alarms.restrictions());
-        let by_others = passes(current, Reads::of(current.0))?;
-        let passes_under = |rules: (Line, Restrictions)| match rules == current {
-            true => Ok(by_others),
-            false => passes(rules, Reads::of(rules.0)),
+        let passes = |server: Admission| -> Result<bool, Error> {
+            let txn_result = txn_with_failing_reads
+                .map(|txn| txn::check_all(&self.keys, &self.leases, txn, server.reads))
+                .transpose()?;
+            Ok(txn_result.is_none_or(|it| it.is_ok()) && self.admits(server, request)?)
         };
-        let (by_receiver, after_crash) =
-            (passes(current, Reads::Checked)?, passes_under(self.rules_after_crash())?);
+
+        let server = self.answering_server();
+        let by_others = passes(server)?;
+        let passes = |other: Admission| if other == server { Ok(by_others) } else { passes(other) };
+        let receiver = Admission { reads: Reads::Checked, ..server };
+        let (by_receiver, after_crash) = (passes(receiver)?, passes(self.server_after_crash())?);
+
         // A db does not show whether its server was running when the alarm was raised, which can
         // turn off the permission check. See `Permissions`.
-        let may_ignore_permissions = current.1.permissions == Permissions::CheckedSince3_5_36
-            || (current.1.no_space && current.0 < Line::V3_6);
-        let permissions =
-            if may_ignore_permissions { Permissions::Ignored } else { current.1.permissions };
-        let after_live_alarm =
-            passes_under((current.0, Restrictions { permissions, ..current.1 }))?;
+        let restrictions =
+            Restrictions { permissions: Permissions::Ignored, ..server.restrictions };
+        let after_live_alarm = Some(Admission { restrictions, ..server })
+            .filter(|_| restrictions.no_space && server.rules.line < Line::V3_6);
+        let mut is_disputed = by_receiver != by_others || after_crash != by_others;
+        for other in server.of_other_patches(request, &self.auth).chain(after_live_alarm) {
+            is_disputed = is_disputed || passes(other)? != by_others;
+        }
 
-        let is_accepted = match [by_receiver, after_crash, after_live_alarm].contains(&!by_others) {
+        let is_accepted = match is_disputed {
             true => accepts(Acceptance { by_receiver, by_others, after_crash }),
             false => by_others,
         };
@@ -433,21 +443,6 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Checks permissions and alarms. etcd checks alarms first, but the order only changes the
-    /// reason.
-    fn check_admission(
-        &self,
-        (line, restrictions): (Line, Restrictions),
-        request: &InternalRaftRequest,
-    ) -> Result<Result<(), Refusal>, Error> {
-        if restrictions.checks_permissions()
-            && let Err(refusal) = self.auth.permits(line, Reads::of(line), request, &self.keys)?
-        {
-            return Ok(Err(refusal));
-        }
-        Ok(check_alarms(line, restrictions, request))
-    }
-
     /// Records `request` if it is a transaction that only the member that received it refuses,
     /// because only that member checks its reads.
     fn note_divergent(
@@ -466,7 +461,10 @@ impl<'a> State<'a> {
 
         let is_refused = |reads: Reads| -> Result<bool, Error> {
             let denied = auth
-                && self.auth.permits(self.answering_line(), reads, request, &self.keys)?.is_err();
+                && self
+                    .auth
+                    .permits(self.answering_server().rules, reads, request, &self.keys)?
+                    .is_err();
             Ok(denied || txn::check_all(&self.keys, &self.leases, txn, reads)?.is_err())
         };
         if is_refused(Reads::Checked)? && !is_refused(Reads::Dropped)? {
@@ -582,28 +580,4 @@ fn only_reads(request: &InternalRaftRequest) -> bool {
         || request.auth_user_list.is_some()
         || request.auth_role_get.is_some()
         || request.auth_role_list.is_some()
-}
-
-/// Refuses `request` if an active alarm forbids it.
-fn check_alarms(
-    line: Line,
-    restrictions: Restrictions,
-    request: &InternalRaftRequest,
-) -> Result<(), Refusal> {
-    let adds_data = request.put.is_some() || request.lease_grant.is_some();
-    let uses_keys_or_leases = adds_data
-        || request.range.is_some()
-        || request.delete_range.is_some()
-        || request.txn.is_some()
-        || request.compaction.is_some()
-        || request.lease_revoke.is_some();
-    if restrictions.corrupt && uses_keys_or_leases {
-        return Err(Refusal::Corrupt);
-    }
-
-    let has_quota_cost = || request.txn.as_ref().is_some_and(|txn| txn::cost(txn, line) > 0);
-    if restrictions.no_space && (adds_data || has_quota_cost()) {
-        return Err(Refusal::NoSpace);
-    }
-    Ok(())
 }

@@ -6,7 +6,7 @@
 //! `server/etcdserver/txn/txn.go`.
 
 use super::{
-    Line, Refusal,
+    Line, Refusal, Rules,
     error::Error,
     kv::{Condition, Interval, KeyValues, Keys, Write},
     lease::Leases,
@@ -111,9 +111,8 @@ pub fn apply(
 }
 
 /// Returns the quota cost of a transaction in bytes: that of its puts, in the more expensive
-/// branch. If the backend is full, a transaction with a cost is refused. 3.4 ignores nested
-/// transactions here. Source: etcd `quota.go`.
-pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
+/// branch. If the backend is full, a transaction with a cost is refused. Source: etcd `quota.go`.
+pub(super) fn cost(txn: &TxnRequest, rules: Rules) -> u64 {
     const PUT_OVERHEAD: u64 = 256;
     // Go from the innermost to the outermost, so that the cost of nested transactions is already
     // known.
@@ -125,7 +124,7 @@ pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
                     Some(Request::Put(put)) => {
                         PUT_OVERHEAD + put.key.len() as u64 + put.value.len() as u64
                     }
-                    Some(Request::Txn(nested)) if line > Line::V3_4 && *nested > id => {
+                    Some(Request::Txn(nested)) if rules.counts_nested_puts() && *nested > id => {
                         costs.get(nested.index()).copied().unwrap_or_default()
                     }
                     Some(Request::Txn(_) | Request::Range(_) | Request::DeleteRange(_)) | None => 0,
@@ -354,15 +353,17 @@ mod tests {
     use crate::formats::pb::kvpb::PutRequest;
 
     #[test]
-    fn nested_puts_cost_something_from_3_5_on() {
+    fn nested_puts_cost_something_from_3_5_33_on() {
         let put = PutRequest { key: b"k".to_vec(), value: b"vv".to_vec(), ..PutRequest::default() };
         let puts = Txn { success: vec![Request::Put(put).into()], ..Txn::default() };
         let flat = TxnRequest::from(puts.clone());
         let mut nested = TxnRequest::default();
         let middle = nested.nest(TxnId::OUTERMOST, true, Txn::default());
         nested.nest(middle, false, puts);
-        assert_eq!((cost(&flat, Line::V3_4), cost(&nested, Line::V3_4)), (259, 0));
-        assert_eq!((cost(&flat, Line::V3_5), cost(&nested, Line::V3_5)), (259, 259));
+        let costs = |rules| (cost(&flat, rules), cost(&nested, rules));
+        assert_eq!(costs(Rules::latest(Line::V3_4)), (259, 0));
+        assert_eq!(costs(Rules::earliest(Line::V3_5)), (259, 0));
+        assert_eq!(costs(Rules::tested(Line::V3_5)), (259, 259));
     }
 
     #[test]

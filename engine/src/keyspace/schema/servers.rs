@@ -38,6 +38,10 @@ impl Line {
         }
     }
 
+    pub(crate) fn tested_patch(self) -> u64 {
+        self.version().rsplit('.').next().and_then(|patch| patch.parse().ok()).unwrap_or_default()
+    }
+
     /// Returns the line of a version such as `3.5`, `v3.5.21` or `3.5.21-0`, if it was tested.
     pub fn of_version(version: &str) -> Option<Line> {
         Release::of_version(version).map(|release| release.line)
@@ -161,8 +165,8 @@ impl Release {
 }
 
 impl From<Line> for Release {
-    fn from(server: Line) -> Self {
-        Self::of_version(server.version()).unwrap_or(Self::in_line_of(server))
+    fn from(line: Line) -> Self {
+        Self { line, patch: Some(line.tested_patch()) }
     }
 }
 

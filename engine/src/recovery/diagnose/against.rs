@@ -383,7 +383,7 @@ fn compare_with_rebuilt_db(
     }
 
     let bucket_findings =
-        records::compare_with_rebuilt_buckets(&from_db, &from_wal, &rebuild_report.resalted)
+        records::compare_with_rebuilt_buckets(&from_db, &from_wal, rebuild_report)
             .map_err(mvcc::Error::from)?;
     for finding in bucket_findings {
         findings.push(explainer.explain_bucket_difference(finding));
@@ -504,8 +504,8 @@ impl DifferenceExplainer<'_> {
         Some(Finding::note(Code::LogDiffers, Place::File, message))
     }
 
-    /// Returns a note if the difference may come from a request that etcd applies differently after
-    /// a restart. An upgrade of the member has the same effect as a restart.
+    /// Returns a note if the difference may come from a request whose outcome depends on a patch
+    /// release, a restart or an upgrade.
     fn ambiguous_request_note(
         &self,
         finding: &Finding,
@@ -524,9 +524,8 @@ impl DifferenceExplainer<'_> {
         }
 
         let message = format!(
-            "the db differs from the data rebuilt from its WAL, because etcd applies entry {} \
-             differently before and after a restart of this member. etcd serves the data in the \
-             db",
+            "the db differs from the data rebuilt from its WAL, because the outcome of entry {} \
+             depends on the patch release of etcd or on a restart. etcd serves the data in the db",
             ambiguous_request.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))

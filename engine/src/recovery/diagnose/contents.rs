@@ -120,7 +120,12 @@ fn check_members_against_raft(
         ));
     }
 
-    for member in raft_members.difference(db_members) {
+    // Raft's configuration also counts the changes that etcd refused, such as a second learner.
+    let may_be_refused = |id: &&MemberId| match members_from_wal(opened) {
+        Some(proven) => proven.iter().all(|member| member.id != **id),
+        None => replay.applied_conf().learners.contains(&id.0),
+    };
+    for member in raft_members.difference(db_members).filter(|it| !may_be_refused(it)) {
         let message =
             format!("member {member} is in the raft configuration, but the db does not list it");
         diagnosis.add_keeping_verdict(Finding::warning(

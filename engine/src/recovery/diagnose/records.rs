@@ -14,6 +14,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::{authpb::User, leasepb::Lease},
+    input::replay::Report,
     input::replay::{Records, lease::MIN_TTL},
     keyspace::mvcc::{self, KeyIndex, KeySpace},
     keyspace::schema::{Store, bucket, small::comparable_ttl},
@@ -21,17 +22,19 @@ use crate::{
 
 const MAX_LISTED_RECORDS: usize = 20;
 
-/// Reports the records of the [`bucket::names(|known| !known.is_written_locally)`] that differ between a db and the one rebuilt
-/// from its WAL. Ignores the passwords of `resalted_users`, which the replay has hashed with
-/// another salt.
+/// Reports the records that only WAL entries write, and that differ between a db and the one that
+/// the `rebuild` has made from its WAL. Ignores what depends on a server's salt or flags.
 pub(super) fn compare_with_rebuilt_buckets(
     from_db: &Store<'_>,
     from_wal: &Store<'_>,
-    resalted_users: &BTreeSet<Vec<u8>>,
+    rebuild: &Report,
 ) -> Result<Vec<Finding>, bolt::Error> {
     let mut findings = Vec::new();
 
     for bucket_name in bucket::names(|known| !known.is_written_locally) {
+        if bucket_name == bucket::MEMBERS_REMOVED && rebuild.may_lack_learner() {
+            continue;
+        }
         let db_bucket = from_db.bucket(bucket_name)?;
         let wal_bucket = from_wal.bucket(bucket_name)?;
 
@@ -41,7 +44,7 @@ pub(super) fn compare_with_rebuilt_buckets(
             match pair? {
                 (Some(Item { key, value: db_value, .. }), Some(Item { value: wal_value, .. })) => {
                     let is_password_hash_comparable =
-                        bucket_name == bucket::AUTH_USERS && !resalted_users.contains(key);
+                        bucket_name == bucket::AUTH_USERS && !rebuild.resalted.contains(key);
                     if db_value != wal_value
                         && (is_password_hash_comparable
                             || replicated_parts_differ(bucket_name, db_value, wal_value)

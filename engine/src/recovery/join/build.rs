@@ -234,7 +234,7 @@ pub(super) fn replay_joined_wal(
     // An empty entry only advances the consistent index.
     state.apply(plan.last_index, last_term, &Decoded::Empty)?;
 
-    let first_unknown_outcome = state.first_unknown_outcome();
+    let first_unknown_outcome = state.first_patch_dependent();
     let patch = replay::patch(&db, state)?;
     Ok(ReplayResult {
         patch,

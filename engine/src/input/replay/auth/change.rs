@@ -13,8 +13,31 @@ use crate::{
             InternalRaftRequest,
         },
     },
-    input::replay::{Line, Refusal, password},
+    input::replay::{Line, Refusal, Rules, password},
 };
+
+/// bcrypt ignores the rest of a longer password.
+const MAX_PASSWORD_BYTES: usize = 72;
+
+/// Refuses the arguments that only some patch releases accept.
+pub(in crate::input::replay) fn check_arguments(
+    rules: Rules,
+    request: &InternalRaftRequest,
+) -> Result<(), Refusal> {
+    let permission = request.auth_role_grant_permission.as_ref().and_then(|it| it.perm.as_ref());
+    if permission.is_some_and(|it| !is_valid(&it.key, &it.range_end))
+        && rules.refuses_permission_for_empty_range()
+    {
+        return Err(Refusal::AuthManagement);
+    }
+
+    let new_password = request.auth_user_change_password.as_ref().map(|it| &it.password);
+    let password = request.auth_user_add.as_ref().map(|it| &it.password).or(new_password);
+    if password.is_some_and(|it| it.len() > MAX_PASSWORD_BYTES) && rules.refuses_long_password() {
+        return Err(Refusal::Password);
+    }
+    Ok(())
+}
 
 impl Auth {
     /// Applies `request` if it is about authentication. Returns `None` otherwise.
@@ -70,7 +93,7 @@ impl Auth {
         } else if let Some(delete) = auth_role_delete {
             self.delete_role(&delete.role)
         } else if let Some(grant) = auth_role_grant_permission {
-            self.grant_permission(line, grant)
+            self.grant_permission(grant)
         } else if let Some(revoke) = auth_role_revoke_permission {
             self.revoke_permission(revoke)
         } else {
@@ -254,15 +277,9 @@ impl Auth {
 
     fn grant_permission(
         &mut self,
-        line: Line,
         request: &AuthRoleGrantPermissionRequest,
     ) -> Result<(), Refusal> {
         let permission = request.perm.as_ref().ok_or(Refusal::PermissionNotGiven)?;
-        // etcd checks the range since 3.5.8. Older patch releases accepted any range.
-        if line >= Line::V3_5 && !is_valid(&permission.key, &permission.range_end) {
-            return Err(Refusal::AuthManagement);
-        }
-
         let role = self.roles.get_mut(&request.name).ok_or(Refusal::RoleNotFound)?;
         let added = role.grant(permission);
         self.update_cache(&request.name, |permissions, roles| {

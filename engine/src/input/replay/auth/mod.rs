@@ -10,6 +10,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+pub(super) use change::check_arguments;
 use permission::{Coverage, RolePermissions};
 pub(crate) use permit::{CheckError, PermissionChecker};
 use prost::Message as _;

@@ -18,7 +18,7 @@ use crate::{
         txnpb::{Request, RequestOp, TxnRequest},
     },
     input::replay::{
-        Line, Refusal,
+        Line, Refusal, Rules,
         kv::{KeyValues, Keys, LeaseKeys},
         txn::Reads,
     },
@@ -52,7 +52,7 @@ impl Auth {
     /// If the db is damaged. `Ok(Err(_))` means that the request is refused.
     pub(in crate::input::replay) fn permits(
         &self,
-        line: Line,
+        rules: Rules,
         reads: Reads,
         request: &InternalRaftRequest,
         keys: &dyn Keys,
@@ -62,7 +62,7 @@ impl Auth {
         }
         let anonymous = RequestHeader::default();
         let who = request.header.as_ref().unwrap_or(&anonymous);
-        let asking = PermissionChecker { line, reads, auth: self, keys, who };
+        let asking = PermissionChecker { rules, reads, auth: self, keys, who };
         match asking.check_request(request) {
             Ok(()) => Ok(Ok(())),
             Err(CheckError::Refused(refusal)) => Ok(Err(refusal)),
@@ -90,7 +90,7 @@ impl Auth {
             || request.writes().any(|it| matches!(it, KeyWrite::Put(put) if put.lease != 0));
         Ok(!needs_root_role(request)
             && (!has_lease || self.check_admin(who).is_ok())
-            && self.permits(Line::V3_7, Reads::Checked, request, no_keys)?.is_ok())
+            && self.permits(Rules::latest(Line::V3_7), Reads::Checked, request, no_keys)?.is_ok())
     }
 
     /// Whether a request was permitted, if these users and roles were in force when it was applied.
@@ -99,7 +99,11 @@ impl Auth {
     pub(crate) fn permits_in_every_release(&self, request: &InternalRaftRequest) -> Option<bool> {
         let no_keys = KeyValues::empty().ok()?;
         // These rules check the least.
-        if self.permits(Line::V3_4, Reads::Dropped, request, &no_keys).ok()?.is_err() {
+        if self
+            .permits(Rules::earliest(Line::V3_4), Reads::Dropped, request, &no_keys)
+            .ok()?
+            .is_err()
+        {
             return Some(false);
         }
         self.has_permitted(request, &no_keys).ok()?.then_some(true)
@@ -192,8 +196,8 @@ impl Auth {
 /// does not execute it.
 #[derive(Clone, Copy)]
 pub(crate) struct PermissionChecker<'q> {
-    /// The release line of the server.
-    pub line: Line,
+    /// The rules of the server.
+    pub rules: Rules,
     /// Whether reads in a transaction are checked.
     pub reads: Reads,
     /// The users and roles. Authentication must be enabled.
@@ -271,10 +275,10 @@ impl PermissionChecker<'_> {
     }
 
     /// To attach a key to a lease, or to revoke the lease, a user needs write permission for all
-    /// keys of the lease. Root does not need it, but up to 3.4.23 even root must have signed in
-    /// since the last auth change.
+    /// keys of the lease. Root does not need it, but in early releases even root must have signed
+    /// in since the last auth change.
     pub fn lease(&self, lease: i64) -> Result<(), CheckError> {
-        let is_exempt = self.line >= Line::V3_5 && self.administer().is_ok();
+        let is_exempt = self.rules.exempts_root_from_lease_check() && self.administer().is_ok();
         if lease == 0 || is_exempt {
             return Ok(());
         }
@@ -288,9 +292,7 @@ impl PermissionChecker<'_> {
 
     /// Checks all conditions and operations of a transaction, whichever branch would be selected.
     pub fn txn(&self, txn: &TxnRequest) -> Result<(), CheckError> {
-        // 3.4 checks nested transactions only since 3.4.42, and the files do not show which patch
-        // release wrote them. Refusing fewer requests cannot lose an acknowledged write.
-        let levels = if self.line > Line::V3_4 { usize::MAX } else { 1 };
+        let levels = if self.rules.checks_permissions_in_nested_txns() { usize::MAX } else { 1 };
         for (_, id, current) in txn.iter().filter(|(level, ..)| *level <= levels) {
             for compare in &current.compare {
                 self.read(&compare.key, &compare.range_end)?;
@@ -308,7 +310,8 @@ impl PermissionChecker<'_> {
     fn op(&self, op: &RequestOp) -> Result<(), CheckError> {
         match &op.request {
             Some(Request::Range(range)) => self.read(&range.key, &range.range_end)?,
-            Some(Request::Put(put)) => self.put(put)?,
+            Some(Request::Put(put)) if self.rules.checks_whole_put_in_txn() => self.put(put)?,
+            Some(Request::Put(put)) => self.write(&put.key, &[])?,
             Some(Request::DeleteRange(delete)) => {
                 self.delete(&delete.key, &delete.range_end, delete.prev_kv)?;
             }

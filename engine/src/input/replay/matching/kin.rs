@@ -111,18 +111,29 @@ pub(crate) fn may_have_written(
     put.key == kv.key && (put.ignore_value || encoding.decode(kv.value).matches_bytes(&put.value))
 }
 
-/// Whether the oldest value in `db` is one that no entry of `log` has written.
+/// Whether the oldest values in `db` are from before `log`. Damage explains a single record that
+/// differs from a put in only its key or its value.
 pub(crate) fn has_record_predating_wal(db: &Db<'_>, log: &Log<'_>) -> bool {
     let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
-    let mut records = bucket.items().map_while(|item| Record::decode(&item.ok()?).ok());
-    let Some(oldest) = records.find(|record| !record.key.tombstone) else { return false };
+    let records = bucket.items().map_while(|item| Record::decode(&item.ok()?).ok());
+    let mut oldest_first = records.filter(|record| !record.key.tombstone);
+    let Some(oldest) = oldest_first.next() else { return false };
+
     let encoding = ValueEncoding::of(db);
-    let wrote_oldest = |request: InternalRaftRequest| {
-        request.writes().any(
-            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &oldest.kv, encoding)),
-        )
+    let has_put = |is_wanted: &dyn Fn(&PutRequest) -> bool| {
+        log.entries.iter().filter_map(LoggedEntry::request).any(|request| {
+            request.writes().any(|write| matches!(write, KeyWrite::Put(put) if is_wanted(put)))
+        })
     };
-    !log.entries.iter().filter_map(LoggedEntry::request).any(wrote_oldest)
+    let is_unexplained = |it: &Record<'_>| !has_put(&|put| may_have_written(put, &it.kv, encoding));
+    let resembles_oldest = |put: &PutRequest| {
+        let value = encoding.decode(oldest.kv.value);
+        put.key == oldest.kv.key
+            || (put.key.len() == oldest.kv.key.len() && value.matches_bytes(&put.value))
+    };
+    is_unexplained(&oldest)
+        && (oldest_first.next().is_some_and(|next| is_unexplained(&next))
+            || !has_put(&resembles_oldest))
 }
 
 /// Whether `db` has a record with the key and the value of a put in `entry`.
