@@ -681,9 +681,9 @@ mod guard {
         let _refused = unsafe { rustix::mm::madvise(start, offset_in_page + bytes.len(), advice) };
     }
 
-    /// How many files can be mapped at the same time. This is half of the maps that Linux allows a
-    /// process by default, and enough for 2 TB of WAL segments.
-    const SLOTS: usize = 32_768;
+    /// How many files can be mapped at the same time. This is a quarter of the maps that Linux
+    /// allows a process by default, and enough for 1 TB of WAL segments.
+    const SLOTS: usize = 16_384;
 
     /// What the handler knows about one map. Writers hold [`TABLE_LOCK`]; the handler reads it
     /// without a lock.

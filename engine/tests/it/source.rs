@@ -293,8 +293,11 @@ fn too_many_maps_are_refused_but_reading_still_works() {
     if std::env::var_os(CHILD).is_none() {
         let name = "source::too_many_maps_are_refused_but_reading_still_works";
         let exe = std::env::current_exe().unwrap();
-        let output = std::process::Command::new(exe)
-            .args(["--exact", name])
+        // Each map keeps its file open.
+        let output = std::process::Command::new("sh")
+            .args(["-c", r#"ulimit -n "$(ulimit -Hn)"; exec "$0" --exact "$1""#])
+            .arg(exe)
+            .arg(name)
             .env(CHILD, "1")
             .output()
             .unwrap();

@@ -4,7 +4,7 @@ These are faults:
 
 - `verify`, `doctor`, `save` or `restore` does not exit with 0. `doctor` may exit with 1
   if it names an alarm that is still active. `save` and `restore` may do so if they say
-  that they leave out the keys of the v2 API.
+  that they leave out the keys of the v2 API, or name an active CORRUPT alarm.
 - `hashkv` differs from the HashKV of a server that was restarted on a copy.
 - Without the db, `recover` exits with 0 and has other keys than the server, or it exits
   with 2 although the WAL is complete. A restart can change the keys, if it accepts a
@@ -74,11 +74,16 @@ class Judge:
         output = self.type(command, *words)
         if output.code == 1 and self.lacks_only_v2_keys(output):
             self.result.tally[f"members whose v2 keys {command} reports"] += 1
+        elif output.code == 1 and command != "verify" and self.names_corrupt(output):
+            self.result.tally[f"members whose CORRUPT alarm {command} reports"] += 1
         elif output.code:
             lines = (output.stderr + output.stdout).splitlines()
             said = [it for it in lines if not it.lstrip().startswith(("ok", "-"))]
             self.fault(f"{command} exits with {output.code}", " ".join(said))
         return not output.code
+
+    def names_corrupt(self, output: Output) -> bool:
+        return self.truth.has_alarm and "CORRUPT" in output.stderr + output.stdout
 
     def lacks_only_v2_keys(self, output: Output) -> bool:
         said = output.stderr + output.stdout

@@ -93,10 +93,11 @@ pub(super) fn missing_kube_input(line: &Line<'_>) -> Option<String> {
 
 /// Recognises a key in the place of the input, which follows it as in `keys /app/ backup.db`.
 pub(super) fn input_after_key(line: &Line<'_>) -> Option<String> {
-    let takes_key = ["get", "keys", "history", "put-back"].iter().any(|verb| *verb == line.verb());
+    let takes_key = ["get", "keys", "history"].iter().any(|verb| *verb == line.verb());
     let operands = line.operands();
     let [(_, first), .., (_, last)] = operands.as_slice() else { return None };
-    (takes_key && !Path::new(first).exists() && Path::new(last).exists()).then(|| {
+    let is_input = Path::new(last).is_file() || Path::new(last).join("member").is_dir();
+    (takes_key && !Path::new(first).exists() && is_input).then(|| {
         format!("the snapshot or data dir comes first, as in `etcdsnap {} FILE KEY`", line.verb())
     })
 }

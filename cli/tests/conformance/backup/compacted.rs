@@ -169,7 +169,7 @@ fn nothing_changes(set: &Dataset, dir: &Path) -> Result<()> {
     let db = dir.join("of-data-dir.db");
     ours::compact(&set.data_dir, &db, &[])?;
     ensure!(ours::status(&db, &[])?.hash == was.hash, "the data dir's state is another");
-    ensure!(fs::metadata(&db)?.len() + 32 == fs::metadata(&saved)?.len(), "the db has a trailer");
+    ensure!(fs::metadata(&db)?.len() == fs::metadata(&saved)?.len(), "the checksum is missing");
 
     let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
     done(ours::restore(&set.snapshot, &flags, &["--compact"])?)?;

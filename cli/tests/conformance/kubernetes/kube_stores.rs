@@ -128,7 +128,7 @@ fn shared(dir: &Path) -> Result<()> {
         ],
     )?;
     let said = [
-        "combines the clusters under the prefixes /registry, /second",
+        "may combine the clusters under the prefixes /registry, /second",
         "1 object is omitted",
         "/saved/web",
     ];

@@ -72,7 +72,8 @@ fn two_clusters(dir: &Path) -> Result<()> {
         let objects = desk.ok(&format!("etcdsnap kube get backup.db {words} --clean"))?;
         ensure!(objects.contains("of/a") && !objects.contains("of/b"), "{objects}");
     }
-    let put_back = format!("etcdsnap put-back backup.db /b/configmaps/shop/db --endpoints {url}");
+    let put_back =
+        format!("etcdsnap put-back backup.db --prefix /b/configmaps/shop/db --endpoints {url}");
     desk.expect(&put_back, 2, &["--etcd-prefix /b --clean"]).map(drop)
 }
 

@@ -212,5 +212,7 @@ fn token(dir: &Path) -> Result<()> {
     let (desk, cluster) = (Desk::new(dir), start()?);
     ensure!(cluster.kubectl(&["--token", token.trim(), "get", "--raw", "/api"]).is_err());
     desk.ok("grep 'Unable to authenticate' apiserver.log > said")?;
-    explained(&desk, TOKEN, true).map(drop)
+    let message = explained(&desk, TOKEN, true)?;
+    desk.ok(&format!("etcdsnap save --endpoints {} good.db", etcd.client_url))?;
+    desk.ok(&commands(&message)).map(drop)
 }

@@ -643,7 +643,7 @@ fn a_compacted_snapshot_can_go_into_a_stream() {
     assert_eq!(streamed.status.code(), Some(0));
     assert!(streamed.stdout == fs::read(&file).unwrap());
     // A db cannot: its readers need a file.
-    let refused = etcdsnap(&["compact", text(&dir.path().join("data")), "-"]);
+    let refused = etcdsnap(&["compact", text(&dir.path().join("data/member/snap/db")), "-"]);
     assert_eq!((refused.status.code(), refused.stdout.len()), (Some(2), 0));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("save --compact"));
 }

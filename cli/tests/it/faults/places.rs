@@ -54,7 +54,10 @@ fn compact_replaces_an_existing_file_and_writes_no_db_to_standard_output() {
     assert_eq!(fs::metadata(&out).unwrap().len(), said["bytes"].as_u64().unwrap());
     let verified = json(&["verify", text(&out), "-w", "json"]);
     assert_eq!(verified["sound"], true);
-    refused(&["compact", text(&dir.path().join("data")), "-"], "pass the name of a file");
+    refused(
+        &["compact", text(&dir.path().join("data/member/snap/db")), "-"],
+        "pass the name of a file",
+    );
     refused(
         &["save", "--data-dir", text(&snapshot), "-", "--dry-run"],
         "needs the name of the output file",

@@ -11,6 +11,8 @@ use crate::{
 };
 
 const DB: &str = "data/member/snap/db";
+const ONE_OF_TWO_WITH_TOKEN: &str = "--name a --initial-advertise-peer-urls http://127.0.0.1:1 \
+    --initial-cluster a=http://127.0.0.1:1,b=http://127.0.0.1:2 --initial-cluster-token t";
 
 fn keys(dir: &Path, input: &str, code: i32) -> Value {
     said(dir, &format!("keys {input}"), code)["kvs"].clone()
@@ -66,7 +68,9 @@ fn a_foreign_or_unreadable_wal_beside_a_db_is_reported() {
         assert!(shown(dir, &format!("save {DB} saved.db"), 1).contains("[replay]"));
         assert_eq!(keys(dir, "saved.db", 0), alone);
 
-        let told = shown(dir, &format!("restore {DB} --skip-hash-check --dry-run"), 2);
+        let restore = format!("restore {DB} --skip-hash-check --dry-run");
+        assert!(shown(dir, &restore, 1).contains("[replay]"));
+        let told = shown(dir, &format!("{restore} {ONE_OF_TWO_WITH_TOKEN}"), 2);
         assert_eq!(printed(&told, "next"), "doctor data");
         shown(dir, printed(&told, "or"), 0);
     };
@@ -89,7 +93,7 @@ fn a_restore_of_a_db_behind_its_wal_prints_both_choices() {
     let alone = keys(dir, &format!("{DB} --no-wal"), 0);
     let restore = format!("snapshot restore {DB} --data-dir new");
     assert!(shown(dir, &restore, 2).contains("has later writes"));
-    let told = shown(dir, &format!("{restore} --skip-hash-check"), 2);
+    let told = shown(dir, &format!("{restore} --skip-hash-check {ONE_OF_TWO_WITH_TOKEN}"), 2);
     assert!(!dir.join("new").exists());
 
     for (label, expected) in [("next", restarted_server()), ("or", alone)] {

@@ -730,7 +730,7 @@ catalogue! {
         "Specify more data dirs, backups or continuous archives. Even an old or damaged copy may contain the missing data. Otherwise, you must recover either an older, consistent revision or the newest revision with some data missing.", [DiagnoseAll, Recover]),
     /// The copies do not show which version of a record is correct.
     NotSettled("not-settled", Cluster, [Damage: ValuesUnverified, Warning: ValuesUnverified],
-        "Some keys could not be verified, for one of four reasons. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key was found only in a WAL, which does not record the version and create revision of that key. Fourth, the outcome of a WAL entry depends on the patch release of etcd, and no db shows that outcome.",
+        "Some keys could not be verified, for one of four reasons. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key was found only in a WAL, which does not record the version and create revision of that key. Fourth, the outcome of a WAL entry depends on the patch release of etcd or on a restart, and no db shows that outcome.",
         "Specify the data dirs of more members. If there are none, check the listed keys after the recovery. Kubernetes does not use the version or the create revision of a key.", [DiagnoseAll]),
     /// The Kubernetes cluster was bootstrapped within a day of its last write.
     NewlyFounded("newly-founded", Member, [Warning: Harmless, Note: Harmless],

@@ -267,7 +267,9 @@ fn discover_prefixes<'k>(
         // because each can cost a pass over a compressed snapshot.
         batch_size = MAX_VALUES_PER_BATCH.min(batch_size * 4);
         for (content, key) in classify(&keys)?.into_iter().zip(keys) {
-            let content = prefixes.owner(key, content);
+            // An object whose key fits no API server may be a misplaced one, so it is reported.
+            let is_stray = content == KeyContent::Lookalike(None);
+            let content = if is_stray { KeyContent::Stray } else { prefixes.owner(key, content) };
             if let KeyContent::Below(prefix) = content {
                 prefixes.add(prefix);
             }

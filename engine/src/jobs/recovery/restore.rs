@@ -283,7 +283,11 @@ fn reading_options(plan: &Plan, options: &Options) -> member::Options {
 
     let revision = plan.contents.revision.unwrap_or_default();
     let reading = options.reading.at_revision(revision).with_needed_content(needed_content);
-    if lone_file::may_apply_adjacent_wal(plan) { reading.with_adjacent_wal() } else { reading }
+    if lone_file::may_apply_adjacent_wal(plan, options) {
+        reading.with_adjacent_wal()
+    } else {
+        reading
+    }
 }
 
 fn add_input_findings(

@@ -53,7 +53,9 @@ pub const OBJECTS: &[Message] = &[
         text: "invalid bearer token, invalid signature",
         variants: &["invalid bearer token, …error in cryptographic primitive"],
         cause: "The API server cannot verify a service account token, because another key signed it. After a restore, this means that the control plane was set up with a new `sa.key`. That key is not stored in etcd, so the data in etcd is not at fault.",
-        advice: "Leave etcd running, and do not restore again. Put the old cluster's `sa.key` and `sa.pub` on every control plane node, and restart the API servers and controller managers. If the old key is lost, recreate the Pods and the Secrets that hold tokens.",
-        commands: &[],
+        advice: "Leave etcd running, and do not restore again. Put the old cluster's `sa.key` and `sa.pub` on every control plane node, and restart the API servers and controller managers. If the old key is lost, recreate the Pods, and the Secrets with tokens that the command lists.",
+        commands: &[
+            "etcdsnap kube get BACKUP secrets -A --field-selector type=kubernetes.io/service-account-token",
+        ],
     },
 ];

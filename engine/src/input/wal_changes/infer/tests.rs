@@ -123,7 +123,12 @@ impl Member {
         assert!(!inferred.contradicts_db(), "{name}");
         let mut outcomes = Vec::new();
         for (truth, inferred) in truth.requests().skip(purged).zip(inferred.requests()) {
-            assert!(agrees(&truth, &inferred), "{name}:\n{truth:?}\n{inferred:?}");
+            // Without a db, the replay stops at a request that depends on the patch release.
+            let is_truth_unknown = truth.outcome == Outcome::Unknown;
+            assert!(
+                is_truth_unknown || agrees(&truth, &inferred),
+                "{name}:\n{truth:?}\n{inferred:?}"
+            );
             if !truth.writes.is_empty() {
                 outcomes.push(inferred.outcome);
             }

@@ -15,12 +15,13 @@ use crate::{
     recovery::{ledger::is_write, restore::Plan},
 };
 
-/// Whether the path of a member's db stands for the db with its WAL.
+/// Whether the path of a member's db stands for the db with its WAL. Like etcdutl, a restore only
+/// accepts that path without the hash check.
 ///
 /// Other nodes may be restoring a copy of the db alone, and members that start with different data
 /// never converge. Without a token, the cluster id depends on the data and keeps them apart.
-pub(super) fn may_apply_adjacent_wal(plan: &Plan) -> bool {
-    plan.derives_id || plan.members.len() == plan.cluster.members.len()
+pub(super) fn may_apply_adjacent_wal(plan: &Plan, options: &Options) -> bool {
+    options.skip_hash_check && (plan.derives_id || plan.members.len() == plan.cluster.members.len())
 }
 
 /// Fails if `input` is a single db file that is behind the WAL beside it, or that has no checksum.
@@ -38,7 +39,7 @@ pub(super) fn refuse_unsafe_file(
 
     // A file that is no database, or whose given WAL does not fit, has a more useful error.
     input.db()?;
-    let is_wal_ignored = !options.reading.no_wal && !may_apply_adjacent_wal(plan);
+    let is_wal_ignored = !options.reading.no_wal && !may_apply_adjacent_wal(plan, options);
     if is_wal_ignored && StateRead::of(input, &options.reading).db_alone {
         refuse_stale_db(&located.path, &options.reading, progress)?;
     }

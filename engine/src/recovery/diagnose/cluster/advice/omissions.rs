@@ -9,7 +9,7 @@ use crate::{
     base::finding::{Code, Consequence, Finding, Place, counted},
     base::ids::MemberId,
     formats::pb::etcdserverpb::AlarmType,
-    input::member::Opened,
+    input::{member::Opened, replay::UnknownOutcome},
     keyspace::schema::{Store, small},
     recovery::diagnose::cluster::{
         choice::{best_state::Recovery, candidate::RecoveryCandidate},
@@ -48,6 +48,9 @@ pub(in crate::recovery::diagnose::cluster) fn find_omissions(
     omissions.extend(
         candidate.opened(inputs).and_then(|recovered| corrupt_alarm_omission(context, recovered)),
     );
+    let unknown_outcome = candidate.first_unknown_outcome(inputs).map(UnknownOutcome::finding);
+    let unknown_outcome = unknown_outcome.filter(|it| !recovery.unsettled.contains(it));
+    omissions.extend(unknown_outcome.map(|it| warning(it.code, it.message)));
     omissions
 }
 

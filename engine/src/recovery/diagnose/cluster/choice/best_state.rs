@@ -144,8 +144,9 @@ impl Recovery {
     /// Whether an omission shows that the files themselves may have lost writes.
     pub(crate) fn has_inputs_with_lost_writes(&self) -> bool {
         // The verdict on the files does not depend on these, and each has its own advice.
-        let is_about_cluster =
-            |code| matches!(code, Code::NoMajority | Code::V2Data | Code::Corrupt);
+        let is_about_cluster = |code| {
+            matches!(code, Code::NoMajority | Code::V2Data | Code::Corrupt | Code::NotSettled)
+        };
         self.omissions.iter().any(|omission| !is_about_cluster(omission.code))
     }
 

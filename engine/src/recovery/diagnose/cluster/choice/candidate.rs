@@ -8,6 +8,7 @@ use crate::{
     formats::wal::Log,
     input::clock::Clock,
     input::member::{self, AppliedEntries, Opened, Options},
+    input::replay::UnknownOutcome,
     input::replay::{
         self, Base,
         restored::{self, InferredRestore, UncertainRestore},
@@ -141,6 +142,31 @@ impl RecoveryCandidate {
 
     pub fn is_member_with_data(&self, inputs: &RecoveryInputs<'_>) -> bool {
         self.facts(inputs).is_some_and(Facts::is_member_with_data)
+    }
+
+    /// The first request in this state whose outcome none of its dbs shows.
+    pub fn first_unknown_outcome(&self, inputs: &RecoveryInputs<'_>) -> Option<UnknownOutcome> {
+        let is_joined = self.merged_copies_report.is_some();
+        let index_in_db = |input: InputIndex| {
+            let opened = inputs.opened(input)?;
+            match opened.wal_replay() {
+                Some(replay) => Some(replay.consistent_index),
+                None => Some(inputs.facts.for_input(input)?.state.as_ref()?.consistent_index),
+            }
+        };
+        let dbs = inputs.indexes().filter(|input| is_joined || *input == self.db_input);
+        let last_decided = dbs.filter_map(index_in_db).max();
+
+        // Only the replay of a whole WAL knows which server answered each request.
+        let is_used = |input: &InputIndex| {
+            is_joined || *input == self.db_input || self.wal_inputs().any(|it| it == *input)
+        };
+        let replayed = inputs.indexes().filter(is_used).filter_map(|input| inputs.opened(input));
+        let outcomes = replayed.chain(self.opened(inputs));
+        outcomes
+            .filter_map(|opened| opened.wal_replay()?.first_unknown_outcome)
+            .filter(|outcome| Some(outcome.index) > last_decided)
+            .min_by_key(|outcome| outcome.index)
     }
 
     /// The best state that `input` gives on its own. That is its db as repaired from its WAL; or

@@ -62,7 +62,10 @@ impl RecoveryProposal {
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
         let has_db_wal_conflict = facts.has_db_wal_conflict();
 
-        let unknown_outcome = opened.wal_replay().and_then(|replay| replay.first_unknown_outcome);
+        // Another input may have a db that decides. A start of the only member decides too, so its
+        // doubt is an omission of the recovery, and no fault of its files.
+        let is_only_member = inputs.facts.len() == 1 && !candidate.replaces_db;
+        let unknown_outcome = candidate.first_unknown_outcome(inputs).filter(|_| !is_only_member);
 
         let ledger = build_ledger(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
