@@ -110,7 +110,7 @@ pub fn store(dir: &Path, pairs: &[(impl AsRef<str>, String)]) -> Result<Desk> {
 
 pub fn object(api_version: &str, kind: &str, namespace: &str, name: &str) -> String {
     let metadata = json!({"name": name, "namespace": namespace});
-    json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}).to_string()
+    format!("{}\n", json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}))
 }
 
 /// Two clusters, two aggregated API servers, and another program share an etcd.

@@ -8,6 +8,7 @@
 //! | `a=1,-b` | a transaction with several writes | |
 //! | `(a=1)` | | a revision whose record is gone |
 //! | `lease:7`, `user:x`, `auth`, `alarm` | creates it or switches it on; the reverse with `-` | it exists |
+//! | `alarm:9` | the same for the alarm of member 9 | |
 //! | `root/a=1` | a request of that user | |
 //! | `.`, `force`, `term`, `gap` | an empty entry, a forced removal, a new leader, a lost entry | |
 //! | `compact:5`, `bump:1000`, `index:9`, `member:1` | | what the word says |
@@ -59,10 +60,11 @@ pub fn request(word: &str) -> InternalRaftRequest {
         ("-user", name) => it.auth_user_delete.get_or_insert_default().name = name.into(),
         ("auth", _) => it.auth_enable = Some(Default::default()),
         ("-auth", _) => it.auth_disable = Some(Default::default()),
-        ("alarm" | "-alarm", _) => {
+        (verb @ ("alarm" | "-alarm"), member) => {
             let action =
-                if word == "alarm" { AlarmAction::Activate } else { AlarmAction::Deactivate };
+                if verb == "alarm" { AlarmAction::Activate } else { AlarmAction::Deactivate };
             let alarm = it.alarm.get_or_insert_default();
+            alarm.member_id = member.parse().unwrap_or_default();
             (alarm.action, alarm.alarm) = (action as i32, AlarmType::Nospace as i32);
         }
         _ if word.contains(',') => {

@@ -516,8 +516,9 @@ impl DifferenceExplainer<'_> {
             return None;
         }
 
-        // One request more or less shifts the revisions. It cannot change a value alone.
+        // One request more or less shifts the revisions. It cannot change a key's value alone.
         let have_same_requests_succeeded = finding.code == Code::ValueChanged
+            && first_differing_revision.is_some()
             && self.opened.known_current_revision() == self.rebuilt.known_current_revision();
         if have_same_requests_succeeded {
             return None;

@@ -2,7 +2,7 @@
 //! permissions and alarms. Only the settings after the last entry are known, so the log is read
 //! backwards.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use crate::{
     formats::pb::requestpb::{AlarmAction, InternalRaftRequest},
@@ -63,6 +63,9 @@ impl Switch {
 pub(super) struct Admission {
     auth: Switch,
     alarms: Switch,
+    /// The alarms that the db has or a visited entry disarms, unless an older visited one raises
+    /// them. Each is given by its member and its type.
+    older_alarms: BTreeSet<(u64, i32)>,
     /// The users and roles of the db.
     users: Option<Auth>,
     no_keys: KeyValues<'static>,
@@ -76,9 +79,11 @@ impl Admission {
     /// Starts after the last entry, with the settings in `store`.
     pub fn new(store: &Store<'_>) -> Result<Self, Error> {
         let switch = |is_on| if is_on { Switch::MayBeOn } else { Switch::Off };
+        let active = alarms(store)?.records;
         Ok(Self {
             auth: switch(auth::enabled(store)?),
-            alarms: switch(!alarms(store)?.records.is_empty()),
+            alarms: switch(!active.is_empty()),
+            older_alarms: active.iter().map(|it| (it.member_id, it.alarm)).collect(),
             users: Auth::load(store).ok(),
             no_keys: KeyValues::empty()?,
             index: u64::MAX,
@@ -100,14 +105,17 @@ impl Admission {
         self.index = index;
         let Some(request) = request else { return Ok(false) };
 
-        let has_action = |action: AlarmAction| {
-            request.alarm.as_ref().is_some_and(|it| it.action == action as i32)
-        };
-        self.withdrawn.extend(self.alarms.step_back(
-            index,
-            has_action(AlarmAction::Activate),
-            has_action(AlarmAction::Deactivate),
-        ));
+        if let Some(request) = &request.alarm {
+            let alarm = (request.member_id, request.alarm);
+            let [raises, disarms] = [AlarmAction::Activate, AlarmAction::Deactivate]
+                .map(|action| request.action == action as i32);
+            if raises {
+                self.older_alarms.remove(&alarm);
+            }
+            self.older_alarms.extend(disarms.then_some(alarm));
+            let raises_first = raises && self.older_alarms.is_empty();
+            self.withdrawn.extend(self.alarms.step_back(index, raises_first, disarms));
+        }
         self.withdrawn.extend(self.auth.step_back(
             index,
             request.auth_enable.is_some(),

@@ -477,6 +477,7 @@ mod tests {
             ("a=1 alarm", "a=1 b=1", ""),
             ("a=1", "a=1 alarm b=1 alarm c=1 -alarm", ""),
             ("a=1", "a=1 b=1 alarm c=1 -alarm", "b (entry 6)"),
+            ("a=1", "a=1 b=1 alarm c=1 -alarm -alarm:9", ""),
             ("a=1 user:root auth", "a=1 b=1 auth c=1", "b (entry 6)"),
             ("a=1 user:root auth", "root/-x a=1 b=1 auth", ""),
             ("a=1 user:root auth", "root/b=1 x/c=1", "b (entry 5)"),
