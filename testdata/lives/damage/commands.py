@@ -137,7 +137,9 @@ class Answer:
         if self.command == "doctor" and first.stdout:
             answer = json.loads(first.stdout)
             is_read = all(it["verdict"] != "unreadable" for it in answer["members"])
-            return is_read and answer["verdict"] in ("healthy", "recoverable")
+            integrity = (answer.get("recovery") or {}).get("integrity")
+            is_whole = is_read and not (first.code and integrity == "incomplete")
+            return is_whole and answer["verdict"] in ("healthy", "recoverable")
         return not self.is_alarm or self.is_covered
 
     @property

@@ -2,7 +2,7 @@
 
 A command *claims* a right and complete answer if it exits with 0. So does `find` if it
 exits with 1, and `doctor` with the verdict `healthy` or `recoverable` unless it calls
-an input unreadable. The answer of
+an input unreadable, or exits with 1 and calls the recovery incomplete. The answer of
 `doctor` is what `recover` then writes, and that of `verify` is what `get` prints. A
 claimed answer must equal the client's record of what the undamaged inputs hold.
 

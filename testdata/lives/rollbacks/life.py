@@ -9,7 +9,8 @@ Each member has its own directory, which stands for its machine. These are fault
 - The first restore is refused, or a later one is refused with flags that do not work.
 - `doctor` does not call an intact cluster healthy, or tells it to recover.
 - After a db is lost, `recover` fails or lacks a write since the last restore. It may
-  warn of a later backup of the staging copy, which looks like a further rollback.
+  warn of a later backup of the staging copy, which looks like a further rollback,
+  and of a revision that a restore without evidence has really lowered.
 - The backups of the staging copy remove one of production.
 """
 
@@ -61,6 +62,7 @@ class Life:
         self.staged: list[Path] = []
         self.transcript: list[str] = []
         self.last_save = 0.0
+        self.has_repeated = False
 
     def machine(self, name: str) -> Member:
         # Two levels keep the machines from seeing each other's data dirs.
@@ -210,6 +212,7 @@ class Life:
             else:
                 name = "lives that repeat a revision without evidence"
                 self.result.distinct.add((name, self.place))
+                self.has_repeated = True
             return
         try:
             client.keys(seen)
@@ -240,6 +243,8 @@ class Life:
         output = self.type("recover", *self.inputs(), "--output", recovered)
         if output.code == 1 and any(it.name in output.stdout for it in self.staged):
             self.result.tally["recoveries that warn of a staging backup"] += 1
+        elif output.code == 1 and self.has_repeated and "backwards" in output.stdout:
+            self.result.tally["recoveries that warn of a repeated revision"] += 1
         elif output.code:
             self.fault("recover fails after a lost db", output.stderr + output.stdout)
         if not recovered.exists():

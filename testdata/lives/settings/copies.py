@@ -3,7 +3,8 @@
 A copy is judged if etcd's own tool restores its db, and `bbolt check` passes. Then these
 are faults of `restore COPY/member/snap/db --skip-hash-check`:
 
-- It does not exit with 0. It may exit with 1 if the copy's WAL ends before its db.
+- It does not exit with 0. It may exit with 1 if the copy's WAL ends before its db, or
+  has a gap because etcd wrote to a part that was already copied.
 - A server on the result lacks a write that the copy has in its db or in its WAL.
 - That server has a value that no client has written.
 """
@@ -141,6 +142,15 @@ def logged(
                 yield entry.index, pair
 
 
+def has_bytes_after_end(data_dir: Path) -> bool:
+    """Whether something follows the zeros at which a reader of the WAL stops."""
+    segment, end = segments_of(data_dir)[-1], 0
+    with suppress(IndexError, KeyError, TypeError, ValueError, AttributeError):
+        for record in records_of(segment):
+            end = record.end
+    return b"\0" * 8 in segment.read_bytes()[end:].rstrip(b"\0")
+
+
 class Case:
     def __init__(self, run: Run, server: Server, work: Path, place: str) -> None:
         self.programs, self.place, self.result = run.programs, place, Result()
@@ -173,13 +183,16 @@ class Case:
             is_wal_behind = entries[-1][0] < db.consistent_index
         self.result.tally["copies whose WAL ends before the db"] += is_wal_behind
 
+        has_gap = has_bytes_after_end(self.copy)
+        self.result.tally["copies whose WAL has a gap"] += has_gap
+
         member = self.cluster.first
         flags = [*self.cluster.identity(member)[:3], f"--data-dir={member.dir}"]
         words = ["restore", str(self.copy / DB), "--skip-hash-check", *flags]
         output = run_program(self.programs.etcdsnap, *words)
         said = output.stderr + output.stdout
         self.transcript += [f"$ {output.command}  # exit {output.code}", said]
-        if output.code not in ((0, 1) if is_wal_behind else (0,)):
+        if output.code not in ((0, 1) if is_wal_behind or has_gap else (0,)):
             self.result.fault(f"restore exits with {output.code}", self.place, said)
         elif not member.dir.exists():
             self.result.fault("restore writes no data dir", self.place, said)
