@@ -1,8 +1,9 @@
 //! Ordinary work that a safety rule must not refuse, and whose advice must succeed.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
+use etcdsnap_engine::wal::{Encoder, Payload, SegmentName, records};
 use serde_json::json;
 
 use crate::support::{
@@ -19,6 +20,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("ordinary::a_backup_in_the_snap_directory_is_replaced", needs(), in_snap_directory);
     suite.add("ordinary::the_advice_for_a_copied_db_works", needs(), copied_db);
     suite.add("ordinary::a_key_before_the_input_is_explained", needs(), key_first);
+    suite.add("ordinary::a_wal_with_many_segments_is_read", needs(), many_segments);
 }
 
 /// Starts a cluster with one key.
@@ -63,4 +65,47 @@ fn copied_db(dir: &Path) -> Result<()> {
 fn key_first(dir: &Path) -> Result<()> {
     let (desk, _) = start(dir, 1)?;
     desk.expect("etcdsnap keys /app/ backup.db", 2, &["data dir comes first"]).map(drop)
+}
+
+/// Continues a WAL of one segment with `count` segments that have no entries.
+fn append_segments(wal: &Path, count: u64) -> Result<()> {
+    let first = wal.join(SegmentName { sequence: 0, index: 0 }.to_string());
+    let bytes = fs::read(&first)?;
+    let mut records = records(&bytes);
+    let (mut metadata, mut state, mut index) = Default::default();
+    for record in records.by_ref() {
+        match record?.payload()? {
+            Payload::Metadata(it) => metadata = it,
+            Payload::State(it) => state = it,
+            Payload::Entry(it) => index = it.index() + 1,
+            Payload::Crc | Payload::Snapshot(_) => {}
+        }
+    }
+    fs::write(first, &bytes[..records.offset().try_into()?])?;
+
+    let mut crc = records.crc();
+    for sequence in 1..=count {
+        let mut encoder = Encoder::new(crc);
+        encoder.metadata(&metadata);
+        encoder.state(&state);
+        let segment;
+        (segment, crc) = encoder.finish();
+        fs::write(wal.join(SegmentName { sequence, index }.to_string()), segment)?;
+    }
+    Ok(())
+}
+
+fn many_segments(dir: &Path) -> Result<()> {
+    let (desk, members) = start(dir, 1)?;
+    members.into_iter().try_for_each(|member| member.sigterm().map(drop))?;
+    append_segments(&dir.join("m0/member/wal"), 1100)?;
+    desk.ok(
+        "rm -f m0/member/wal/*.tmp; tar cf m0.tar m0; cp -a m0 apart; mv apart/member/wal wal",
+    )?;
+
+    desk.ok("ulimit -Sn 1024; etcdsnap salvage m0 --output saved")?;
+    for input in ["saved", "m0.tar", "apart --wal-dir wal"] {
+        ensure!(desk.ok(&format!("ulimit -Sn 1024; etcdsnap keys {input}"))? == "/app/a\n");
+    }
+    Ok(())
 }

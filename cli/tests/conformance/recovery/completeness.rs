@@ -38,6 +38,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("completeness::a_complete_wal_replaces_a_db_without_its_index", needs(), lost_index);
     suite.add("completeness::a_complete_wal_disproves_a_raised_index", needs(), raised_index);
     suite.add("completeness::verify_reports_an_overwritten_newest_meta_page", needs(), lost_meta);
+    suite.add("completeness::a_stale_leaf_that_lacks_a_revocation_is_noticed", needs(), stale_leaf);
 }
 
 /// A member in `m1`, and the values that it has acknowledged.
@@ -305,4 +306,29 @@ fn lost_meta(dir: &Path) -> Result<()> {
         Ok(())
     })?;
     desk.expect("etcdsnap verify lone.db", 1, &["the latest writes may be missing"]).map(drop)
+}
+
+fn stale_leaf(dir: &Path) -> Result<()> {
+    const PAGE: usize = 4096;
+    const PAGE_ID: usize = 8;
+    let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &LAGGING_DB)?);
+    let gateway = writer.member.gateway();
+    gateway.call("lease/grant", &json!({"ID": "7", "TTL": "3600"}))?;
+    gateway.call("kv/put", &json!({"key": key(b"/lock"), "lease": "7"}))?;
+    writer.put(0..5, 300)?;
+    writer.snapshot(&desk, "old.db")?;
+    writer.put(5..6, 300)?;
+    gateway.call("lease/revoke", &json!({"ID": "7"}))?;
+    writer.member.sigterm()?;
+
+    let old = fs::read(dir.join("old.db"))?;
+    let old_leaf = &old[offset_of(&old, "order 004 ")? / PAGE * PAGE..][PAGE_ID..PAGE];
+    edit(&desk, DB, DB, |file| {
+        let leaf = offset_of(file, "order 005 ")? / PAGE * PAGE;
+        file[leaf..][PAGE_ID..PAGE].copy_from_slice(old_leaf);
+        Ok(())
+    })?;
+    ensure!(desk.ok("etcdsnap keys m1 --no-wal")?.starts_with("/lock\n"));
+    desk.expect("etcdsnap log m1 --past -w json", 1, &["lost-records"])?;
+    desk.expect("etcdsnap keys m1", 1, &["write-not-in-db"]).map(drop)
 }

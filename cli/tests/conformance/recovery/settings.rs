@@ -4,7 +4,7 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use super::damage::campaign;
@@ -49,8 +49,9 @@ fn recover_without_db(desk: &Desk, doubt: &str) -> Result<()> {
 }
 
 fn permitted_by_early_patch(dir: &Path) -> Result<()> {
-    let (desk, member) =
-        (Desk::new(dir), Member::start(Spec::cluster(Line::V34, dir, 1)?.remove(0))?);
+    let mut spec = Spec::cluster(Line::V34, dir, 1)?.remove(0);
+    spec.extra = vec!["--backend-batch-interval=1h".into()];
+    let (desk, member) = (Desk::new(dir), Member::start(spec)?);
     let mut gateway = member.gateway();
     gateway.call("auth/role/add", &json!({"name": "app"}))?;
     let permission = json!({"permType": "WRITE", "key": key(b"/a")});
@@ -63,8 +64,12 @@ fn permitted_by_early_patch(dir: &Path) -> Result<()> {
     gateway.log_in("app", "secret")?;
     let put = json!({"key": key(b"/a"), "value": key(b"acknowledged"), "prev_kv": true});
     gateway.call("kv/txn", &json!({"success": [{"request_put": put}]}))?;
+    desk.ok("cp -a m0 crashed")?;
     member.sigterm()?;
 
+    for words in ["keys crashed", "save crashed crashed.db", "restore crashed --data-dir new"] {
+        desk.expect(&format!("etcdsnap {words}"), 0, &["unknown-outcome"])?;
+    }
     require_intact(&desk)?;
     recover_without_db(&desk, "only some patch releases")?;
     ensure!(desk.ok("etcdsnap keys recovered.db")? == "/a\n");
@@ -153,6 +158,17 @@ fn hot_copy(dir: &Path) -> Result<()> {
         desk.expect(&format!("{restore} --data-dir {copy}.new"), code, &[])?;
         ensure!(desk.json(&format!("keys {copy}.new --count-only"))?["count"] == written);
     }
+
+    // A copy can read one part of a segment before etcd writes it, and the next part afterwards.
+    desk.ok("cp -a db-first gap")?;
+    let segment = dir.join("gap/member/wal/0000000000000000-0000000000000000.wal");
+    let mut wal = fs::read(&segment)?;
+    let at = wal.windows(7).position(|it| it == b"/app/15").context("no such put")?;
+    wal[at..at + 7].fill(0);
+    fs::write(segment, wal)?;
+    let restore = "etcdsnap restore gap/member/snap/db --skip-hash-check --data-dir gap.new";
+    desk.expect(restore, 1, &["wal-damaged"])?;
+    ensure!(desk.json("keys gap.new --count-only")?["count"] == 15);
 
     // With a token, nothing would keep this member apart from one that got the db alone.
     let (a, b) = ("http://127.0.0.1:1", "http://127.0.0.1:2");

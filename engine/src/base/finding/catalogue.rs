@@ -800,4 +800,8 @@ catalogue! {
     Restored("restored", Member, [Note: Harmless],
         "A restore or a recovery began the timeline of this member, so the writes that followed the restored backup are not part of it. If the revision was not bumped, clients that kept running may have missed changes.",
         "If you expected the restore and it was bumped, no action is needed. If it was not bumped, restart every client that has been running since before the restore.", [Info]),
+    /// Patch releases disagree on a WAL entry that the db does not contain yet.
+    UnknownOutcome("unknown-outcome", Member, [Warning: Harmless],
+        "The files are intact. Some patch releases of etcd accept this request and others refuse it, and the db does not contain the result yet. etcdsnap follows the rules of the release that it is tested with.",
+        "Start the member with its own release of etcd, or use a member or a backup whose db contains the entry. Otherwise, check the keys of that entry.", [ShowLog]),
 }

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::input::Input;
 use super::{json, past::last_requested_index};
 use crate::{
+    base::finding::Severity,
     base::progress::Progress,
     error::Error,
     formats::wal::LogEnd,
@@ -38,7 +40,7 @@ impl HistoryCoverage {
     /// Determines which part of the history of `opened` can be searched. Returns `None` unless
     /// `reading` asks for past changes or for a salvage.
     pub(super) fn read_if_requested(
-        opened: &Opened,
+        opened: &Input,
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
@@ -57,6 +59,12 @@ impl HistoryCoverage {
             Some(wal) => Self::from_wal(opened, wal),
             None => Self::from_db(opened),
         };
+
+        let lost_records = HistoryGap::with_unknown_bounds(GapCause::LostRecords);
+        let lacks_records = opened.missing_data().iter().any(|it| it.severity == Severity::Damage);
+        if lacks_records && !coverage.gaps.contains(&lost_records) {
+            coverage.gaps.push(lost_records);
+        }
 
         coverage.path.clone_from(&opened.located().path);
         let is_empty_range = |range: &mut CoveredRange<i64>| range.first > range.last;

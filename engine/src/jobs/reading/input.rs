@@ -408,7 +408,15 @@ impl Input {
         self.require_all_entries()
             .and_then(|()| self.require_end_of_wal(reading))
             .map_err(|error| error.with_message_prefix("nothing was written"))?;
+        self.require_consistent(reading, progress)
+    }
 
+    /// Refuses a member whose db differs from the intact part of its WAL.
+    pub(crate) fn require_consistent(
+        &self,
+        reading: &Options,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
         let Some(wal_comparison) = find_logical_damage(self, reading, progress)? else {
             return Ok(());
         };

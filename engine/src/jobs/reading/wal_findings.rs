@@ -18,6 +18,7 @@ pub(super) fn wal_findings(opened: &Opened, reading: &Options) -> Vec<Finding> {
         missing_restored_db_finding(opened)
             .map(|finding| finding.exempt_if(reading.from_wal, Exemption::WalAloneRequested)),
         skipped_entries_finding(opened),
+        unknown_outcome_finding(opened),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -53,4 +54,11 @@ fn skipped_entries_finding(opened: &Opened) -> Option<Finding> {
     let entries = counted(report.unsynced, "entry", "entries");
     let message = format!("skipped {entries} after a zeroed sector in the WAL, as etcd would");
     Some(Finding::warning(Code::UnsyncedWal, Place::File, message))
+}
+
+/// Names the first entry after the db that another patch release would apply differently.
+fn unknown_outcome_finding(opened: &Opened) -> Option<Finding> {
+    let report = opened.wal_replay().filter(|report| report.base != Base::Empty)?;
+    let message = report.first_unknown_outcome?.finding().message;
+    Some(Finding::warning(Code::UnknownOutcome, Place::File, message))
 }

@@ -204,7 +204,11 @@ pub(super) fn restore_with_adjusted_plan(
     let reading = reading_options(&plan, options);
 
     let result = Input::open_and_run_once(path, &reading, progress, |input| {
-        input.require_complete_and_consistent(&options.reading, progress)?;
+        if lone_file::accepts_damaged_wal(path, &plan, options) {
+            input.require_consistent(&options.reading, progress)?;
+        } else {
+            input.require_complete_and_consistent(&options.reading, progress)?;
+        }
         lone_file::refuse_unsafe_file(input, &plan, options, progress)?;
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 

@@ -424,16 +424,18 @@ fn add_raft_snapshot_check(opened: &Opened, findings: Vec<Finding>, checks: &mut
 
 /// Returns the detail of the check [`AGAINST_WAL`] after the records were compared.
 fn describe_comparison(opened: &Opened, record_comparison: &Against) -> &'static str {
+    let is_damaged = record_comparison.findings.iter().any(|it| it.severity == Severity::Damage);
     if record_comparison.findings.iter().any(|finding| finding.code == Code::StrayData) {
         "part of the WAL was moved away, and those entries are missing from the data"
     } else if opened.wal_replay().is_some_and(|replay| replay.broken.is_some()) {
         "the WAL is damaged, and the db differs from the intact part of the WAL"
     } else if record_comparison.has_compared_all_records && record_comparison.findings.is_empty() {
         "the db matches the data rebuilt from the WAL"
-    } else if record_comparison.has_compared_all_records {
+    } else if record_comparison.has_compared_all_records && is_damaged {
         "the db differs from the data rebuilt from the WAL"
-    } else if record_comparison.findings.iter().any(|finding| finding.severity == Severity::Damage)
-    {
+    } else if record_comparison.has_compared_all_records {
+        "the db matches one of several valid results of the WAL"
+    } else if is_damaged {
         "the db does not match the writes that are still recorded in the WAL"
     } else if opened.wal().is_some_and(|wal| wal.first_index == Some(1)) {
         "the WAL does not contain the whole history, so only the newest records were compared"

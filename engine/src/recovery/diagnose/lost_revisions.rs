@@ -61,7 +61,10 @@ fn lacks_last_writes(
             if newest.as_ref().is_some_and(|record| may_have_created(&request, record, encoding)) {
                 break;
             }
-            later_writes += usize::from(request.writes().next().is_some());
+            let may_change_records = request.writes().next().is_some()
+                || request.lease_revoke.is_some()
+                || request.compaction.is_some();
+            later_writes += usize::from(may_change_records);
         }
         later_entries.push(logged.entry);
     }

@@ -7,6 +7,7 @@ use super::{InputCheck, InputChecks, Options};
 use crate::{
     base::progress::Progress,
     error::{Error, Hint},
+    input::datadir::dir_with_wal_of,
     input::member::{self, Base, DbState},
     jobs::{
         Input, StateRead, ask,
@@ -22,6 +23,14 @@ use crate::{
 /// never converge. Without a token, the cluster id depends on the data and keeps them apart.
 pub(super) fn may_apply_adjacent_wal(plan: &Plan, options: &Options) -> bool {
     options.skip_hash_check && (plan.derives_id || plan.members.len() == plan.cluster.members.len())
+}
+
+/// Whether `path` is a member's db that is restored with the intact part of its WAL. A copy of a
+/// running member can have a gap in its last entries, and etcdutl would ignore that WAL altogether.
+pub(super) fn accepts_damaged_wal(path: &Path, plan: &Plan, options: &Options) -> bool {
+    options.reading.accept_loss
+        && may_apply_adjacent_wal(plan, options)
+        && dir_with_wal_of(path).is_some()
 }
 
 /// Fails if `input` is a single db file that is behind the WAL beside it, or that has no checksum.
