@@ -251,7 +251,9 @@ fn describe_sources(salvaged: &Salvaged) -> Vec<Fact<'static>> {
     if !source.tree.is_newest() || output::is_verbose() {
         facts.push(("read from", source.tree.to_string()));
     }
-    let older_tree = source.older_tree.filter(|_| !salvaged.whole || output::is_verbose());
+    let has_gaps = report.buckets.iter().any(|bucket| bucket.from != BucketFrom::Tree);
+    let older_tree =
+        source.older_tree.filter(|_| has_gaps && (!salvaged.whole || output::is_verbose()));
     facts.extend(older_tree.map(|older| ("gaps", format!("filled from {older}"))));
     if output::is_verbose() {
         let counts = format!(

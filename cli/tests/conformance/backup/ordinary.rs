@@ -81,18 +81,20 @@ fn append_segments(wal: &Path, count: u64) -> Result<()> {
             Payload::Crc | Payload::Snapshot(_) => {}
         }
     }
-    fs::write(first, &bytes[..records.offset().try_into()?])?;
+    fs::write(&first, &bytes[..records.offset().try_into()?])?;
 
-    let mut crc = records.crc();
+    let (mut crc, mut last) = (records.crc(), first);
     for sequence in 1..=count {
         let mut encoder = Encoder::new(crc);
         encoder.metadata(&metadata);
         encoder.state(&state);
         let segment;
         (segment, crc) = encoder.finish();
-        fs::write(wal.join(SegmentName { sequence, index }.to_string()), segment)?;
+        last = wal.join(SegmentName { sequence, index }.to_string());
+        fs::write(&last, segment)?;
     }
-    Ok(())
+    // etcd allocates the whole of its last segment.
+    Ok(fs::File::options().write(true).open(last)?.set_len(64_000_000)?)
 }
 
 fn many_segments(dir: &Path) -> Result<()> {

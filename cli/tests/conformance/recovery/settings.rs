@@ -2,7 +2,7 @@
 //!
 //! The dangers: an intact member is called damaged, or tolerance hides real damage.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::damage::campaign;
 use crate::support::{
     gateway::{int, key},
-    peers::{Line, Needs},
+    peers::{Line, Needs, bbolt},
     server::{Member, Spec, free_url},
     suite::Suite,
     workdir::Desk,
@@ -29,9 +29,11 @@ pub fn trials(suite: &mut Suite) {
     suite.add(name, Needs::lines(&[Line::V36]), failing_read);
 
     for (name, mode) in [("members", "draws 1 --count 20"), ("copies", "copies 1 --count 3")] {
-        let needs = Needs::lines(&Line::ALL).and_tools(&["python3", "rsync"]);
+        let needs = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["python3", "rsync"]);
         let releases = Line::ALL.map(|line| format!("--etcd {}", line.folder())).join(" ");
         suite.add(format!("settings::drawn_{name}"), needs, move |dir| {
+            fs::create_dir_all(dir.join("peers/bbolt"))?;
+            symlink(bbolt()?, dir.join("peers/bbolt/bbolt"))?;
             campaign(dir, &format!("settings {mode} {releases}"))
         });
     }
@@ -167,7 +169,7 @@ fn hot_copy(dir: &Path) -> Result<()> {
     wal[at..at + 7].fill(0);
     fs::write(segment, wal)?;
     let restore = "etcdsnap restore gap/member/snap/db --skip-hash-check --data-dir gap.new";
-    desk.expect(restore, 1, &["wal-damaged"])?;
+    desk.expect(restore, 1, &["the WAL is damaged"])?;
     ensure!(desk.json("keys gap.new --count-only")?["count"] == 15);
 
     // With a token, nothing would keep this member apart from one that got the db alone.

@@ -53,7 +53,7 @@ fn judge(dir: &Path, mode: &str) -> Result<()> {
 
 /// Links every line into `dir/peers`. A line may be the system's, which the `PATH` of a test does not have.
 pub fn link_peers(dir: &Path) -> Result<()> {
-    fs::create_dir(dir.join("peers"))?;
+    fs::create_dir_all(dir.join("peers"))?;
     for line in Line::ALL {
         let folder = programs(line)?.etcd.parent().context("the folder of etcd")?;
         symlink(folder.canonicalize()?, dir.join("peers").join(line.folder()))?;
