@@ -66,7 +66,10 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
 
     let paths = &args.evidence.paths;
     options.find_logs(paths, &manifests);
-    let found = find(paths, &options, &context.ui, &CliWords(context))?;
+    let mut found = find(paths, &options, &context.ui, &CliWords(context))?;
+    if let Some(out) = &args.output {
+        found.exceed_earlier_restores(out, &context.ui);
+    }
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
         let mut diagnosis = found.answer.clone();

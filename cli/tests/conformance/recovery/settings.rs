@@ -10,7 +10,7 @@ use serde_json::json;
 use super::damage::campaign;
 use crate::support::{
     gateway::{int, key},
-    peers::{Line, Needs, bbolt},
+    peers::{Line, Needs, bbolt, programs},
     server::{Member, Spec, free_url},
     suite::Suite,
     workdir::Desk,
@@ -27,6 +27,8 @@ pub fn trials(suite: &mut Suite) {
     suite.add("settings::a_second_learner_is_no_damage", Needs::lines(&[Line::V37]), two_learners);
     let name = "settings::recover_names_a_transaction_that_was_refused_for_its_read";
     suite.add(name, Needs::lines(&[Line::V36]), failing_read);
+    let name = "settings::the_output_of_etcdutl_backup_is_no_damage";
+    suite.add(name, Needs::lines(&[Line::V35]), etcdutl_backup);
 
     for (name, mode) in [("members", "draws 1 --count 20"), ("copies", "copies 1 --count 3")] {
         let needs = Needs::lines(&Line::ALL).and_bbolt().and_tools(&["python3", "rsync"]);
@@ -182,6 +184,29 @@ fn hot_copy(dir: &Path) -> Result<()> {
     desk.ok(&format!("{restore} derived"))?;
     ensure!(desk.json("keys derived --count-only")?["count"] == 20);
     Ok(())
+}
+
+fn etcdutl_backup(dir: &Path) -> Result<()> {
+    let mut spec = Spec::cluster(Line::V35, dir, 1)?.remove(0);
+    spec.extra = vec!["--backend-batch-interval=1h".into()];
+    let (desk, member) = (Desk::new(dir), Member::start(spec.clone())?);
+    put(&member, "/in-db", "0")?;
+    commit(&desk, &member)?;
+    put(&member, "/in-wal", "0")?;
+    member.sigkill()?;
+    let etcdutl = programs(Line::V35)?.etcdutl.display();
+    desk.ok(&format!("mv m0 old; '{etcdutl}' backup --with-v3 --data-dir old --backup-dir m0"))?;
+
+    desk.ok(
+        "etcdsnap verify m0; etcdsnap restore m0/member/snap/db --skip-hash-check --data-dir new",
+    )?;
+    ensure!(desk.ok("etcdsnap keys new")? == "/in-db\n/in-wal\n");
+
+    spec.extra = vec!["--force-new-cluster".into()];
+    let member = Member::start(spec)?;
+    put(&member, "/later", "0")?;
+    member.sigterm()?;
+    require_intact(&desk)
 }
 
 fn raised_ttl(dir: &Path) -> Result<()> {

@@ -200,7 +200,13 @@ fn second_restore(dir: &Path) -> Result<()> {
     ensure!(int(&raised["revision"])? == monday + 2 * BUMP, "{raised}");
     ensure!(usual["clusterId"] != raised["clusterId"], "{raised}");
 
+    let advice = ["--bump-revision 2000000000"];
+    cluster.desk.expect("etcdsnap recover monday.db --output recovered.db", 0, &advice)?;
+    let salvaged = cluster.desk.json("salvage monday.db --output salvaged")?;
+    ensure!(int(&salvaged["revision"])? == monday + 2 * BUMP, "{salvaged}");
+
     ensure!(cluster.restore_each("monday.db", 0)?.contains("old-2/m0"));
+    cluster.desk.expect("etcdsnap doctor m0 tuesday.db", 0, &["m0 was restored", "not run yet"])?;
     ensure!(cluster.start()? == monday + 2 * BUMP);
     Ok(())
 }

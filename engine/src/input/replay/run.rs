@@ -326,6 +326,9 @@ fn foreign_owner(
     log: &Log<'_>,
     boot: &Boot<'_>,
 ) -> Result<Option<MemberId>, BoltError> {
+    /// `etcdutl backup` keeps the WAL's owner, but replaces the members by one with this URL.
+    const BACKUP_PEER_URL: &str = "http://use-flag--force-new-cluster:2080";
+
     let Some(metadata) = log.metadata else { return Ok(None) };
     let owner = MemberId(metadata.node_id());
     let listed = members::members(store)?.records;
@@ -336,7 +339,8 @@ fn foreign_owner(
     let left_by_restore = log
         .restored()
         .is_some_and(|last| boot.line == Line::V3_4 || meta.consistent_index == Some(last));
-    Ok((!left_by_restore && !listed.is_empty() && !is_known).then_some(owner))
+    let is_backup = listed.iter().any(|member| member.peer_urls == [BACKUP_PEER_URL]);
+    Ok((!left_by_restore && !is_backup && !listed.is_empty() && !is_known).then_some(owner))
 }
 
 impl Report {

@@ -15,7 +15,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
-pub(crate) use self::earlier::{ReplacedMember, Surroundings};
+pub(crate) use self::earlier::{ReplacedMember, Surroundings, plan_with_final_ids};
 pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning};
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{

@@ -385,7 +385,12 @@ fn compare_with_rebuilt_db(
     let bucket_findings =
         records::compare_with_rebuilt_buckets(&from_db, &from_wal, rebuild_report)
             .map_err(mvcc::Error::from)?;
-    for finding in bucket_findings {
+    // `etcdutl backup` blanks the membership changes in the WAL, beginning with the first entry.
+    let first_entry = opened.raft_files().and_then(|files| files.as_log().entries.first());
+    let lacks_membership = first_entry.is_some_and(|logged| logged.entry.is_normal());
+    let is_removal =
+        |it: &Finding| matches!(it.place, Place::Record { bucket: bucket::MEMBERS_REMOVED, .. });
+    for finding in bucket_findings.into_iter().filter(|it| !(lacks_membership && is_removal(it))) {
         findings.push(explainer.explain_bucket_difference(finding));
     }
     findings.dedup();

@@ -34,10 +34,13 @@ use crate::{
         reading::salvage::{
             ApplicableWal, MemberWal, PlannedSalvage, SalvageContext, WalMismatch, WalRepair,
         },
-        recovery::restore::{ClusterStartupAdvisor, KnownInputFacts, separate_wal_dir_warning},
+        recovery::restore::{
+            ClusterStartupAdvisor, KnownInputFacts, Surroundings, plan_with_final_ids,
+            separate_wal_dir_warning,
+        },
         writing::{Flaw, Replacement, Standing, restore_error, write_file_or_object},
     },
-    keyspace::schema::Store,
+    keyspace::{schema::Store, status_hash::status_hash},
     recovery::restore::{self, Prepared},
 };
 
@@ -406,7 +409,14 @@ impl SalvageJob<'_> {
             &KnownInputFacts::default(),
         )?;
 
-        let prepared = Prepared::new(plan, store.db(), self.progress).map_err(restore_error)?;
+        let plan = plan.with_automatic_bump(&store, 0).map_err(restore_error)?;
+        let surroundings = Surroundings::of_salvage(self.input, db, &plan, &reading);
+        let read_status = || Ok(status_hash(&db, self.progress)?);
+        let saved_db = (&store, &read_status as _);
+        let plan =
+            plan_with_final_ids(&plan, saved_db, Some(&surroundings), &reading, self.progress)?;
+        let prepared = Prepared::with_record_selection(plan, &db, None, self.progress)
+            .map_err(restore_error)?;
         let plan = prepared.plan();
         let outcome = if self.options.dry_run {
             prepared.outcome(self.progress)?

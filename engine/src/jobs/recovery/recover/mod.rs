@@ -373,6 +373,17 @@ impl Found {
         restore_nodes::nodes(&self.node_options(cluster, manifests, progress)?.0)
     }
 
+    /// Raises [`Recovery::bump_revision`] above the earlier restores that the backups beside the
+    /// input and the data dirs beside `out` show. Call this before you write a snapshot to `out`.
+    /// The methods that write data dirs make that check themselves.
+    pub fn exceed_earlier_restores(&mut self, out: &Path, progress: &dyn Progress) {
+        if let (Some(state), Some(recovery)) = (&self.state, &mut self.answer.recovery) {
+            let snapshot = (out, recovery.bump_revision);
+            recovery.bump_revision =
+                Surroundings::bump_for_snapshot(state, snapshot, &self.reading, progress);
+        }
+    }
+
     /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as
     /// compacted, for programs that restore without a bump of their own. A moment in `options`
     /// replaces that of [`find`].

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 
-use super::{Options, Surroundings};
+use super::{Options, Surroundings, earlier};
 use crate::{
     base::finding::Code,
     base::progress::Progress,
@@ -143,22 +143,9 @@ impl<'r> DataDirWriter<'r> {
     /// memory.
     fn plan_with_final_ids(&self) -> Result<Plan, Error> {
         let read_status = || self.input.status_hash(self.progress).map_err(mvcc::Error::from);
-        let status = self.plan.derives_id.then(read_status).transpose()?;
-        let store = Store::new(self.input.db()?);
-        let with_ids =
-            |plan: &Plan, status| plan.with_derived_ids(&store, status).map_err(restore_error);
-
-        let mut plan =
-            status.map_or_else(|| Ok(self.plan.clone()), |it| with_ids(self.plan, it))?;
-        let Some(surroundings) = self.surroundings else { return Ok(plan) };
-        surroundings.apply_to(&mut plan, status, &self.options.reading, self.progress)?;
-        if plan.bump_revision == self.plan.bump_revision {
-            return Ok(plan);
-        }
-        // Other revisions need another cluster id, even if the token has determined it so far.
-        let mut raised = self.plan.clone();
-        (raised.bump_revision, raised.served) = (plan.bump_revision, plan.served);
-        with_ids(&raised, status.map_or_else(read_status, Ok)?)
+        let input = (&Store::new(self.input.db()?), &read_status as _);
+        let reading = &self.options.reading;
+        earlier::plan_with_final_ids(self.plan, input, self.surroundings, reading, self.progress)
     }
 
     /// Verifies the pages and records, and then writes the db, because choosing records needs

@@ -6,7 +6,7 @@ use crate::{
     base::finding::{
         Code, Finding, Place, comma_list_up_to, counted, describe_range, joined_with_and,
     },
-    recovery::input_index::InputIndex,
+    recovery::input_index::{InputIndex, PerInput},
     recovery::{
         diagnose::cluster::choice::{
             best_state::{Choice, LeftOut, Recovery},
@@ -50,7 +50,16 @@ pub(super) fn findings_about_losses(
 
     for &dir in &decision.dirs_of_other_histories {
         let path = context.path(dir);
-        let mut message = format!("{path} is on a diverged timeline, so do not start it");
+        // A restore writes term 1, and the first election raises it.
+        let log = context.facts.for_input(dir).and_then(|facts| facts.log.as_ref());
+        let mut message = if log.is_some_and(|log| log.restored.is_some() && log.term == 1) {
+            format!(
+                "{path} was restored from other data, and has not run yet. If you want that \
+                 restore, start it instead of following the steps"
+            )
+        } else {
+            format!("{path} is on a diverged timeline, so do not start it")
+        };
 
         let mut reports = decision.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let may_lack_its_writes =
