@@ -38,7 +38,12 @@ pub fn trials(suite: &mut Suite) {
     suite.add("completeness::a_complete_wal_replaces_a_db_without_its_index", needs(), lost_index);
     suite.add("completeness::a_complete_wal_disproves_a_raised_index", needs(), raised_index);
     suite.add("completeness::verify_reports_an_overwritten_newest_meta_page", needs(), lost_meta);
-    suite.add("completeness::a_stale_leaf_that_lacks_a_revocation_is_noticed", needs(), stale_leaf);
+    suite.add("completeness::a_stale_leaf_that_lacks_a_revocation_is_noticed", needs(), |dir| {
+        stale_leaf(dir, ("lease/revoke", json!({"ID": "7"})))
+    });
+    suite.add("completeness::a_stale_leaf_that_lacks_one_put_is_noticed", needs(), |dir| {
+        stale_leaf(dir, ("kv/put", json!({"key": key(b"/last")})))
+    });
 }
 
 /// A member in `m1`, and the values that it has acknowledged.
@@ -305,10 +310,14 @@ fn lost_meta(dir: &Path) -> Result<()> {
         file.copy_within(2 * PAGE..3 * PAGE, newest);
         Ok(())
     })?;
-    desk.expect("etcdsnap verify lone.db", 1, &["the latest writes may be missing"]).map(drop)
+    desk.ok("mkdir -p lone/member/snap; cp lone.db lone/member/snap/db")?;
+    for words in ["verify lone.db", "defrag --data-dir lone"] {
+        desk.expect(&format!("etcdsnap {words}"), 1, &["the latest writes may be missing"])?;
+    }
+    desk.ok("cmp lone.db lone/member/snap/db").map(drop)
 }
 
-fn stale_leaf(dir: &Path) -> Result<()> {
+fn stale_leaf(dir: &Path, (path, lost): (&str, Value)) -> Result<()> {
     const PAGE: usize = 4096;
     const PAGE_ID: usize = 8;
     let (desk, mut writer) = (Desk::new(dir), Writer::start(dir, &LAGGING_DB)?);
@@ -317,15 +326,15 @@ fn stale_leaf(dir: &Path) -> Result<()> {
     gateway.call("kv/put", &json!({"key": key(b"/lock"), "lease": "7"}))?;
     writer.put(0..5, 300)?;
     writer.snapshot(&desk, "old.db")?;
-    writer.put(5..6, 300)?;
-    gateway.call("lease/revoke", &json!({"ID": "7"}))?;
+    gateway.call(path, &lost)?;
     writer.member.sigterm()?;
 
     let old = fs::read(dir.join("old.db"))?;
     let old_leaf = &old[offset_of(&old, "order 004 ")? / PAGE * PAGE..][PAGE_ID..PAGE];
     edit(&desk, DB, DB, |file| {
-        let leaf = offset_of(file, "order 005 ")? / PAGE * PAGE;
-        file[leaf..][PAGE_ID..PAGE].copy_from_slice(old_leaf);
+        for page in file.chunks_mut(PAGE).filter(|page| offset_of(page, "order 004 ").is_ok()) {
+            page[PAGE_ID..].copy_from_slice(old_leaf);
+        }
         Ok(())
     })?;
     ensure!(desk.ok("etcdsnap keys m1 --no-wal")?.starts_with("/lock\n"));

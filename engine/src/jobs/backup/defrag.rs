@@ -100,6 +100,14 @@ fn copy_db(
     progress: &dyn Progress,
 ) -> Result<Defragmented, Error> {
     let db = input.file_db()?;
+    // The copy would destroy what is left of that commit, and only a WAL could repeat it.
+    let has_wal = datadir::dir_with_wal_of(&input.located().db).is_some();
+    if let Some(lost) = input.lost_commit().filter(|_| !has_wal) {
+        return Err(Error::new(Cause::Loss(lost))
+            .at(&input.located().db)
+            .with_message_prefix("nothing was written"));
+    }
+
     let rewrite = Rewrite::new(db);
     let scratch = if options.dry_run { None } else { scratch(Some(out)) };
     let verify = || verified(input, &input.image(), scratch.as_ref(), progress);

@@ -20,14 +20,11 @@ use crate::{
 
 /// How many entries are examined, counting back from the last one in the db.
 const EXAMINED_ENTRIES: usize = 1000;
-/// bbolt reuses a page two commits after it was written, so a stale page costs at least this many
-/// writes. A single request without a record is usually a failed transaction.
-const MIN_LOST_WRITES: usize = 2;
 
 /// Returns the damage if the db lacks the last writes that it has applied according to its
 /// consistent index. The pages of the db must be intact.
 ///
-/// Each of the three steps costs more than the one before, and an intact db nearly always passes
+/// Each of the three steps costs more than the one before, and an intact db usually passes
 /// the first. The last is the check of `verify`, so this reports nothing that `verify` would not.
 pub(crate) fn find_lost_revisions(opened: &Opened) -> Result<Option<Finding>, AgainstError> {
     let Some(replay) = opened.wal_replay().filter(|it| it.base == Base::Db) else {
@@ -55,20 +52,17 @@ fn lacks_last_writes(
     let newest = last_item.iter().flatten().next().map(Record::decode).transpose()?;
     let encoding = ValueEncoding::of(store.db());
 
-    let (mut later_entries, mut later_writes) = (Vec::new(), 0);
+    let (mut later_entries, mut has_later_write) = (Vec::new(), false);
     for logged in applied_entries_backwards(wal, replay.consistent_index).take(EXAMINED_ENTRIES) {
         if let Some(request) = logged.request() {
             if newest.as_ref().is_some_and(|record| may_have_created(&request, record, encoding)) {
                 break;
             }
-            let may_change_records = request.writes().next().is_some()
-                || request.lease_revoke.is_some()
-                || request.compaction.is_some();
-            later_writes += usize::from(may_change_records);
+            has_later_write |= request.writes().next().is_some() || request.lease_revoke.is_some();
         }
         later_entries.push(logged.entry);
     }
-    if later_writes < MIN_LOST_WRITES {
+    if !has_later_write {
         return Ok(false);
     }
 
