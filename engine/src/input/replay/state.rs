@@ -389,8 +389,8 @@ impl<'a> State<'a> {
         // turn off the permission check. See `Permissions`.
         let restrictions =
             Restrictions { permissions: Permissions::Ignored, ..server.restrictions };
-        let after_live_alarm = Some(Admission { restrictions, ..server })
-            .filter(|_| restrictions.no_space && server.rules.line < Line::V3_6);
+        let after_live_alarm = (restrictions.no_space && server.rules.line < Line::V3_6)
+            .then_some(Admission { restrictions, ..server });
         let mut is_disputed = by_receiver != by_others || after_crash != by_others;
         for other in server.of_other_patches(request, &self.auth).chain(after_live_alarm) {
             is_disputed = is_disputed || passes(other)? != by_others;

@@ -412,9 +412,14 @@ impl SalvageJob<'_> {
         let plan = plan.with_automatic_bump(&store, 0).map_err(restore_error)?;
         let surroundings = Surroundings::of_salvage(self.input, db, &plan, &reading);
         let read_status = || Ok(status_hash(&db, self.progress)?);
-        let saved_db = (&store, &read_status as _);
-        let plan =
-            plan_with_final_ids(&plan, saved_db, Some(&surroundings), &reading, self.progress)?;
+        let plan = plan_with_final_ids(
+            &plan,
+            &store,
+            &read_status,
+            Some(&surroundings),
+            &reading,
+            self.progress,
+        )?;
         let prepared = Prepared::with_record_selection(plan, &db, None, self.progress)
             .map_err(restore_error)?;
         let plan = prepared.plan();

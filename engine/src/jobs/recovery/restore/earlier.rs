@@ -234,7 +234,8 @@ impl Surroundings {
 /// them. `read_status` returns the status hash of `store`.
 pub(crate) fn plan_with_final_ids(
     plan: &Plan,
-    (store, read_status): (&Store<'_>, &dyn Fn() -> Result<(u32, u64), mvcc::Error>),
+    store: &Store<'_>,
+    read_status: &dyn Fn() -> Result<(u32, u64), mvcc::Error>,
     surroundings: Option<&Surroundings>,
     reading: &member::Options,
     progress: &dyn Progress,

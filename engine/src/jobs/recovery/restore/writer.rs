@@ -143,9 +143,14 @@ impl<'r> DataDirWriter<'r> {
     /// memory.
     fn plan_with_final_ids(&self) -> Result<Plan, Error> {
         let read_status = || self.input.status_hash(self.progress).map_err(mvcc::Error::from);
-        let input = (&Store::new(self.input.db()?), &read_status as _);
-        let reading = &self.options.reading;
-        earlier::plan_with_final_ids(self.plan, input, self.surroundings, reading, self.progress)
+        earlier::plan_with_final_ids(
+            self.plan,
+            &Store::new(self.input.db()?),
+            &read_status,
+            self.surroundings,
+            &self.options.reading,
+            self.progress,
+        )
     }
 
     /// Verifies the pages and records, and then writes the db, because choosing records needs
