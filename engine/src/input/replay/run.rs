@@ -326,8 +326,8 @@ fn foreign_owner(
     log: &Log<'_>,
     boot: &Boot<'_>,
 ) -> Result<Option<MemberId>, BoltError> {
-    /// `etcdutl backup` keeps the WAL's owner, but replaces the members by one with this URL.
-    const BACKUP_PEER_URL: &str = "http://use-flag--force-new-cluster:2080";
+    /// `etcdutl backup` keeps the WAL's owner, but replaces the members by one with this name.
+    const BACKUP_MEMBER: &str = "etcdctl-v2-backup";
 
     let Some(metadata) = log.metadata else { return Ok(None) };
     let owner = MemberId(metadata.node_id());
@@ -339,7 +339,7 @@ fn foreign_owner(
     let left_by_restore = log
         .restored()
         .is_some_and(|last| boot.line == Line::V3_4 || meta.consistent_index == Some(last));
-    let is_backup = listed.iter().any(|member| member.peer_urls == [BACKUP_PEER_URL]);
+    let is_backup = listed.iter().any(|member| member.name == BACKUP_MEMBER);
     Ok((!left_by_restore && !is_backup && !listed.is_empty() && !is_known).then_some(owner))
 }
 
