@@ -163,6 +163,8 @@ fn hot_copy(dir: &Path) -> Result<()> {
         ensure!(desk.json(&format!("keys {copy}.new --count-only"))?["count"] == written);
     }
 
+    desk.expect("etcdsnap log wal-first/member/snap/db --past -w json", 1, &["lost-entries"])?;
+
     // A copy can read one part of a segment before etcd writes it, and the next part afterwards.
     desk.ok("cp -a db-first gap")?;
     let segment = dir.join("gap/member/wal/0000000000000000-0000000000000000.wal");

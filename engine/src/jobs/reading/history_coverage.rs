@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::input::Input;
 use super::{json, past::last_requested_index};
 use crate::{
-    base::finding::Severity,
+    base::finding::{Code, Severity},
     base::progress::Progress,
     error::Error,
     formats::wal::LogEnd,
@@ -190,7 +190,7 @@ fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
         Some(replay) => Some(replay.applied_to()),
         None => {
             let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
-            db_index.max(opened.wal()?.last_index)
+            db_index.max(opened.wal().and_then(|wal| wal.last_index))
         }
     };
 
@@ -198,7 +198,9 @@ fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
         Some(replay) => replay.ends_at_damage(),
         None => is_only_wal_truncated(opened),
     };
-    if !is_known_truncated && !may_wal_be_truncated(opened) {
+    // A member's db is opened alone if the WAL beside it cannot be applied.
+    let is_wal_unusable = opened.remarks().iter().any(|finding| finding.code == Code::Replay);
+    if !is_known_truncated && !is_wal_unusable && !may_wal_be_truncated(opened) {
         return None;
     }
 
