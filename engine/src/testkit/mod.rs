@@ -40,6 +40,31 @@ pub mod restore {
         Cluster, InitialCluster, Outcome, Plan, Prepared, Restoring, Written, member_json,
     };
 
+    use crate::{
+        base::progress::Progress,
+        formats::bolt::Db,
+        input::member::Options,
+        jobs::{restore::plan_with_final_ids, writing::restore_error},
+        keyspace::{schema::Store, status_hash::status_hash},
+    };
+
+    /// Prepares the restore of an intact `db`, without looking for earlier restores.
+    ///
+    /// # Errors
+    /// If `plan` does not fit `db`.
+    pub fn prepare<'a>(
+        plan: &Plan,
+        db: &Db<'a>,
+        progress: &dyn Progress,
+    ) -> Result<Prepared<'a>, crate::Error> {
+        let store = Store::new(*db);
+        let read_status = || Ok(status_hash(db, progress)?);
+        let plan = plan.with_automatic_bump(&store, 0).map_err(restore_error)?;
+        let plan =
+            plan_with_final_ids(&plan, &store, &read_status, None, &Options::default(), progress)?;
+        Prepared::with_record_selection(plan, db, None, progress).map_err(restore_error)
+    }
+
     pub mod raft {
         pub use crate::recovery::restore::raft::{snapfile, wal_head};
     }

@@ -21,7 +21,7 @@ use etcdsnap_engine::{
     restore::{Error, Options, Target},
     rewrite::{ReadBack, Rewrite},
     snapshot::{self, Form, Image},
-    testkit::restore::{Plan, Prepared},
+    testkit::restore::{Plan, prepare},
 };
 
 use crate::{
@@ -136,7 +136,7 @@ fn work(
         }
         _ => {
             let plan = plan(scene, dir)?;
-            Prepared::new(&plan, &db, progress)?.write(progress)?.publish(progress)?;
+            prepare(&plan, &db, progress)?.write(progress)?.publish(progress)?;
         }
     }
     Ok(())

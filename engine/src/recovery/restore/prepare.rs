@@ -15,8 +15,8 @@ use crate::{
     formats::bolt::{Db, check::used_pages, page_set::PageSet, patch::Patched},
     formats::snapfile::SnapfileName,
     formats::wal::SEGMENT_BYTES,
-    keyspace::mvcc::{self, Cut, CutSummary},
-    keyspace::{rewrite::Rewritten, schema::Store, status_hash::status_hash},
+    keyspace::mvcc::{Cut, CutSummary},
+    keyspace::rewrite::Rewritten,
 };
 
 /// A restore that is ready to be executed.
@@ -73,29 +73,13 @@ pub(super) enum FileContent {
 }
 
 impl<'a> Prepared<'a> {
-    /// Reads from `db` what the plan depends on, including its automatic bump and its derived ids.
-    /// The caller must have verified `db`.
-    ///
-    /// # Errors
-    /// If the revision does not exist, keys are attached to missing leases and the options do not
-    /// say what to do with them, or the input cannot be edited.
-    pub fn new(plan: &Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        let store = Store::new(*db);
-        let mut plan = plan.with_automatic_bump(&store, 0)?;
-        if plan.derives_id {
-            let status = status_hash(db, progress).map_err(mvcc::Error::from)?;
-            plan = plan.with_derived_ids(&store, status)?;
-        }
-        Self::with_record_selection(plan, db, None, progress)
-    }
-
     /// Returns the plan with its final ids and bump.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// Like [`Prepared::new`], but takes `plan` as it is. The caller may already know which records
-    /// it keeps.
+    /// Prepares the restore of `db`, which the caller has verified. `plan` must have its final bump
+    /// and ids. The caller may already know which records the restore keeps.
     pub(crate) fn with_record_selection(
         plan: Plan,
         db: &Db<'a>,
