@@ -62,12 +62,12 @@ Example:
 
 const REDACT_HELP: &str = "The command removes values, password hashes, member names and addresses, and any unrecognised data. In free pages and unused space, it redacts any leftover records and erases everything else.
 
-The copy retains pages, sizes, revisions, leases, IDs, versions, and the names of buckets, users and roles. Keys are also retained unless you pass --redact-keys.
+Keys, and the names of users and roles, are replaced by others of the same length. The copy retains pages, sizes, revisions, leases, IDs, versions and the names of buckets.
 
 Checking the copy should reveal the same problems as checking the original. If the findings differ, redact reports the difference. The copy's SHA-256 checksum is valid only if the original checksum was valid.
 
 Example:
-  etcdsnap redact /var/lib/etcd/member/snap/db to-share.db --redact-keys";
+  etcdsnap redact /var/lib/etcd/member/snap/db to-share.db";
 
 #[cfg(feature = "serve")]
 const SERVE_HELP: &str = "You can read the data with any etcd client, such as etcdctl, a dashboard, or an API server with kubectl. Nothing is restored, and the file is never modified. \
@@ -290,7 +290,7 @@ pub enum Command {
     Report(Report),
     /// List deleted, compacted and overwritten key records that are still in the file.
     #[command(
-        after_help = "The command searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. Each record also has a tier, which shows how reliably the state was determined: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
+        after_help = "The command searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. Each record also has a tier, which shows how reliably the state was determined: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/configmaps/ -w json"
     )]
     Carve(Carve),
     /// Save what is left of a damaged db, as a last resort. Try `recover` first.

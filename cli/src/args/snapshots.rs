@@ -142,11 +142,14 @@ pub struct Redact {
     pub path: PathBuf,
     /// The file to write the copy to.
     pub out: PathBuf,
-    /// Also disguise the keys, by replacing each path segment with another of the same shape.
+    /// Keep the keys, and the names of users and roles. They may contain secrets or personal data.
     #[arg(long)]
-    pub redact_keys: bool,
-    /// A secret seed for disguising the keys. The same seed gives the same replacements in several files. [default: random]
-    #[arg(long, value_name = "TEXT", requires = "redact_keys")]
+    pub keep_keys: bool,
+    /// Replace the keys, which is the default.
+    #[arg(long, hide = true, conflicts_with = "keep_keys")]
+    redact_keys: bool,
+    /// A secret seed for replacing the keys. The same seed gives the same keys in several files. [default: random]
+    #[arg(long, value_name = "TEXT", conflicts_with = "keep_keys")]
     pub seed: Option<String>,
     /// Verify the input and show what would be written, without writing it.
     #[arg(long)]

@@ -1,6 +1,6 @@
 //! `redact`: writes a copy without values, to share with others.
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::redact::{Options, Redacted, redact},
@@ -22,11 +22,11 @@ const MAX_LISTED: usize = 5;
 pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
     let mut options = Options::default();
     (options.access, options.unpacking) = (input::access(context)?, context.unpacking.clone());
-    options.keys = key_treatment(args)?;
+    options.keys = key_treatment(args);
     options.dry_run = args.dry_run;
 
     let redacted = redact(&args.path, &args.out, &options, &context.ui)?;
-    say_caveats(context, args, &redacted);
+    say_caveats(context, &redacted);
     context.warn_if_file_replaced(&redacted.output);
     let exit = Exit::success_if(!redacted.damaged);
     let text = match context.global.format {
@@ -39,24 +39,16 @@ pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
 }
 
 /// Decides whether key names are kept, or replaced using the user's seed or a random one.
-fn key_treatment(args: &args::Redact) -> Result<Keys> {
-    Ok(match &args.seed {
-        _ if !args.redact_keys => Keys::Keep,
+fn key_treatment(args: &args::Redact) -> Keys {
+    match &args.seed {
+        _ if args.keep_keys => Keys::Keep,
         Some(seed) => Keys::Replace(KeyMap::new(seed.as_bytes())),
-        None => Keys::Replace(
-            KeyMap::random()
-                .context("cannot read random numbers from /dev/urandom (pass --seed instead)")?,
-        ),
-    })
+        None => Keys::default(),
+    }
 }
 
 /// Prints what users should know before they share the copy.
-fn say_caveats(context: &Context, args: &args::Redact, redacted: &Redacted) {
-    if !args.redact_keys {
-        context.warn(
-            "note: the copy contains the original key names, which may be sensitive. Pass --redact-keys to replace them",
-        );
-    }
+fn say_caveats(context: &Context, redacted: &Redacted) {
     if redacted.has_log {
         context.warn("note: the copy does not include the WAL. Do not share the WAL, because it contains unredacted values");
     }
@@ -104,7 +96,7 @@ fn simple(redacted: &Redacted) -> String {
         _ => "The copy and the original have different findings".to_owned(),
     };
     format!(
-        "wrote {} ({}); the values were redacted and the key names were {}\n{comparison}.\n",
+        "wrote {} ({}); the values were redacted and the names of keys, users and roles were {}\n{comparison}.\n",
         escape(&redacted.output.path.display().to_string()),
         output::size(redacted.bytes),
         redacted.keys

@@ -8,6 +8,7 @@ use etcdsnap_engine::{
     jobs::{redact, report::html, salvage},
     member,
     progress::Silent,
+    redact::{KeyMap, Keys},
     salvage::Doubt,
     snapshot::Digest,
 };
@@ -58,7 +59,9 @@ fn no_output_depends_on_the_number_of_threads() {
         let saved = salvaged(&input, &out);
         let of_salvage = (saved.report, saved.doubtful, saved.findings, take_output());
 
-        let copy = redact::redact(&input, &out, &redact::Options::default(), &Silent).unwrap();
+        let mut options = redact::Options::default();
+        options.keys = Keys::Replace(KeyMap::new(b"seed"));
+        let copy = redact::redact(&input, &out, &options, &Silent).unwrap();
         assert_eq!(copy.same_findings, Some(true));
         let of_redact = (copy.digest, copy.findings, take_output());
 

@@ -13,9 +13,10 @@ use etcdsnap_engine::{
         write::{BucketOptions, Options, Writer},
     },
     finding::{Code, Finding, Severity},
+    jobs,
     limits::Limits,
     mvcc::{KeySpace, View},
-    pb::etcdserverpb::AlarmMember,
+    pb::{authpb, etcdserverpb::AlarmMember},
     progress::Silent,
     redact::{Error, KeyMap, Keys, Redacted, redact_file},
     schema::{Store, auth, bucket, members, small::alarms},
@@ -289,6 +290,33 @@ fn replaced_keys_keep_history_shape_and_number() {
     );
     let same = after.keys().filter(|key| before.contains_key(*key)).count();
     assert!(same < before.len() / 2, "{same} of {} keys are as they were", before.len());
+}
+
+#[test]
+fn the_job_replaces_names_and_foreign_keys_by_default_and_keeps_their_findings() {
+    let roles = vec!["missing-role".into()];
+    let user = authpb::User { name: b"jane.doe".to_vec(), roles, ..authpb::User::default() };
+    let mut writer = Writer::new(Cursor::new(Vec::new()), Options::default()).unwrap();
+    for name in bucket::always_present().chain(["plugin"]) {
+        let mut out = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
+        if name == bucket::AUTH_USERS {
+            out.put(&user.name, &user.encode_to_vec()).unwrap();
+        }
+        for number in (1000..1500).filter(|_| name == "plugin") {
+            out.put(format!("customer-{number}").as_bytes(), b"value").unwrap();
+        }
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (input, out) = (dir.path().join("db"), dir.path().join("copy.db"));
+    fs::write(&input, writer.finish().unwrap().seal(TxId(9)).unwrap().0.into_inner()).unwrap();
+
+    let redacted = jobs::redact::redact(&input, &out, &Default::default(), &Silent).unwrap();
+    assert_eq!((redacted.keys, redacted.same_findings), ("replaced", Some(true)), "{redacted:#?}");
+    assert!(redacted.findings.iter().any(|it| it.code == Code::RoleMissing), "{redacted:#?}");
+    let copy = String::from_utf8_lossy(&fs::read(&out).unwrap()).into_owned();
+    for name in ["jane.doe", "missing-role", "customer"] {
+        assert!(!copy.contains(name), "{name}");
+    }
 }
 
 /// An alarm is the only message that etcd stores in a key.

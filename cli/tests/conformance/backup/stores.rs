@@ -167,7 +167,7 @@ fn shelf(desk: &Desk, url: &str) -> Result<()> {
     );
     desk.ok(&format!(
         "mkdir tmp; export TMPDIR=$PWD/tmp
-        for words in 'compact small.db' 'redact small.db' 'salvage small.db --output'; do
+        for words in 'compact small.db' 'redact small.db --seed a' 'salvage small.db --output'; do
           object={url}/other/${{words%% *}}.db
           etcdsnap $words $object --dry-run; etcdsnap $words here.db; etcdsnap $words $object | grep -F $object
           cmp <(etcdsnap status $object) <(etcdsnap status here.db); rm here.db

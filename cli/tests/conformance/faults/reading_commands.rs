@@ -82,7 +82,7 @@ pub const GROUPS: &[Group] = &[
         row("restore --mark-compacted", "restore PATH --data-dir out/data --bump-revision 9 --mark-compacted", EACH),
         row("recover", "recover PATH --all-members out/all", EACH),
         row("salvage", "salvage PATH --output out/s.db", EACH),
-        row("redact", "redact PATH out/s.db", EACH),
+        row("redact", "redact PATH out/s.db --seed a", EACH),
         row("report", "report PATH -o out/r.html", EACH),
         row("serve", "serve PATH --listen 127.0.0.1:0 --scratch --save out/s.db", EACH),
     ] },

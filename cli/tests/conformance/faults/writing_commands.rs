@@ -68,7 +68,7 @@ pub const ALL: &[Writing] = &[
     row("salvage, to a db", "salvage in/data --output out/s.db", ""),
     row("salvage, to a data dir", "salvage in/s.db --output out/data", ""),
     row("repair-membership", "repair-membership in/n1 out/data", LEARNERS),
-    row("redact", "redact in/s.db out/s.db", "etcdsnap redact in/data out/s.db; chmod 644 out/s.db"),
+    row("redact", "redact in/s.db out/s.db --seed a", "etcdsnap redact in/data out/s.db; chmod 644 out/s.db"),
     row("report", "report in/s.db -o out/r.html", "etcdsnap report in/data -o out/r.html"),
     // With several threads, the number of calls depends on which of them creates a directory.
     row("kube export", "kube export in/kube.db out/objects --threads 1", OBJECTS),

@@ -18,6 +18,7 @@ use crate::support::{
     restore_flags::RestoreFlags,
     server::{Member, Spec, free_url},
     suite::Suite,
+    workdir::Desk,
 };
 
 /// A copy must not contain this many consecutive bytes of a secret.
@@ -35,6 +36,11 @@ pub fn trials(suite: &mut Suite) {
         "redacted::a_server_boots_from_the_copy_and_has_every_key",
         Needs::lines(&[Line::V36]).and_bbolt(),
         a_server_boots,
+    );
+    suite.add(
+        "redacted::keys_and_names_are_replaced_by_default",
+        Needs::lines(&[Line::V36]).and_bbolt(),
+        no_name_stays,
     );
 }
 
@@ -136,6 +142,63 @@ fn no_secret_stays(line: Line, dir: &Path) -> Result<()> {
     Ok(())
 }
 
+fn no_name_stays(dir: &Path) -> Result<()> {
+    let member = Member::start(Spec::single(Line::V36, &dir.join("live"), &free_url()?))?;
+    let gateway = member.gateway();
+    let deleted = "/reset-links/Rp8hY4nCd6JsE1";
+    for name in ["/sessions/Zk3vQ9xLm2TbW7", "/users/jane.doe@example.com/role", deleted] {
+        put(&gateway, name, b"user=7")?;
+    }
+    gateway.call("kv/deleterange", &json!({"key": key(deleted.as_bytes())}))?;
+
+    // These users need several pages, so their names are also in a branch page.
+    let users = (0..60).map(|number| format!("{number}-john.smith@example.org"));
+    let users = Vec::from_iter(users.chain(["root".to_owned(), "former-employee".to_owned()]));
+    for role in ["root", "payroll-team"] {
+        gateway.call("auth/role/add", &json!({"name": role}))?;
+    }
+    let range = json!({"key": key(b"/salaries/"), "range_end": key(b"/salaries0")});
+    gateway.call("auth/role/grant", &json!({"name": "payroll-team", "perm": range}))?;
+    for user in &users {
+        gateway.call("auth/user/add", &json!({"name": user, "password": "password"}))?;
+        let role = if user == "root" { "root" } else { "payroll-team" };
+        gateway.call("auth/user/grant", &json!({"user": user, "role": role}))?;
+    }
+    member.wait_until_idle(&gateway)?;
+    gateway.call("auth/user/delete", &json!({"name": "former-employee"}))?;
+    let snapshot = dir.join("snapshot.db");
+    let args = ["snapshot".as_ref(), "save".as_ref(), snapshot.as_os_str()];
+    peers::etcdctl(Line::V36, &member.client_url, None, &args)?;
+    member.sigkill()?;
+
+    let copy = dir.join("copy.db");
+    for (flags, is_kept) in [(["--keep-keys"].as_slice(), true), (&[], false)] {
+        let said = redact(&snapshot, &copy, flags)?;
+        ensure!(said["sameFindings"] == true, "{said}");
+        ensure!(said["keys"] == if is_kept { "kept" } else { "replaced" }, "{said}");
+        let text = String::from_utf8_lossy(&fs::read(&copy)?).into_owned();
+        for name in
+            ["Zk3vQ9xL", "jane.doe", "Rp8hY4nC", "john.smith", "former-", "payroll", "salaries"]
+        {
+            ensure!(text.contains(name) == is_kept, "{flags:?}: {name}");
+        }
+    }
+
+    peers::bbolt_check(&copy)?;
+    let desk = Desk::new(dir);
+    ensure!(desk.json("keys copy.db --count-only")?["count"] == 2, "the copy lacks a key");
+    let auth = desk.json("auth copy.db")?;
+    let users = auth["users"].as_array().context("no users")?;
+    let roles = auth["roles"].as_array().context("no roles")?;
+    let has_own_role = |user: &Value| {
+        let role = &user["roles"][0];
+        roles.iter().any(|it| it["name"] == *role) && (user["name"] == "root") == (role == "root")
+    };
+    ensure!(users.len() == 61 && users.iter().all(has_own_role), "{auth}");
+    ensure!(users.iter().any(|user| user["name"] == "root"), "{auth}");
+    Ok(())
+}
+
 /// Returns the bcrypt hashes in `bytes`.
 fn hashes(bytes: &[u8]) -> Vec<&[u8]> {
     let starts =
@@ -162,7 +225,7 @@ fn redact(path: &Path, copy: &Path, more: &[&str]) -> Result<Value> {
 
 fn a_server_boots(dir: &Path) -> Result<()> {
     let set = loaded(Line::V36)?;
-    for more in [[].as_slice(), &["--redact-keys"]] {
+    for more in [[].as_slice(), &["--keep-keys"]] {
         let dir = dir.join(more.len().to_string());
         fs::create_dir(&dir)?;
         let copy = dir.join("copy.db");

@@ -28,7 +28,7 @@ fn writers(snapshot: &str) -> Vec<Vec<String>> {
         words(&["save", "--compact", "--data-dir", snapshot]),
         words(&["snapshot", "save", snapshot]),
         words(&["compact", snapshot]),
-        words(&["redact", snapshot]),
+        words(&["redact", "--seed", "a", snapshot]),
         words(&["report", snapshot, "-o"]),
         words(&["salvage", snapshot, "--output"]),
         words(&["bench", "--size", "64KiB", "--make"]),

@@ -20,7 +20,7 @@ fn a_redacted_copy_is_sound_and_has_no_values() {
     let dir = unpack("authon-36");
     let (snapshot, copy) = (dir.path().join("snapshot.db"), dir.path().join("copy.db"));
     let before = state(&snapshot);
-    let said = json(&["redact", text(&snapshot), text(&copy), "-w", "json"]);
+    let said = json(&["redact", text(&snapshot), text(&copy), "--keep-keys", "-w", "json"]);
     assert_eq!(said["sameFindings"], true, "{said}");
     assert_eq!((&said["keys"], &said["kind"]), (&"kept".into(), &"snapshot".into()));
     assert!(state(&snapshot) == before, "the original changed");
@@ -68,7 +68,7 @@ fn a_damaged_file_gives_a_copy_with_the_same_damage_and_exit_code_1() {
     bytes.truncate((pages - 1) * 4096);
     let damaged = dir.path().join("damaged.db");
     fs::write(&damaged, &bytes).unwrap();
-    let output = etcdsnap(&["redact", text(&damaged), text(&copy), "-w", "json"]);
+    let output = etcdsnap(&["redact", text(&damaged), text(&copy), "--keep-keys", "-w", "json"]);
     assert_eq!(output.status.code(), Some(1));
     let said: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(said["sameFindings"], true, "{said}");
@@ -108,14 +108,11 @@ fn only_the_same_seed_gives_the_same_keys() {
     let snapshot = dir.path().join("snapshot.db");
     let copy = |name: &str, more: &[&str]| {
         let path = dir.path().join(name);
-        json(
-            &[&["redact", text(&snapshot), text(&path), "--redact-keys", "-w", "json"], more]
-                .concat(),
-        );
+        json(&[&["redact", text(&snapshot), text(&path), "-w", "json"], more].concat());
         fs::read(path).unwrap()
     };
     let one = copy("1", &["--seed", "a"]);
-    assert!(one == copy("2", &["--seed", "a"]));
+    assert!(one == copy("2", &["--redact-keys", "--seed", "a"]));
     assert!(one != copy("3", &["--seed", "b"]));
     assert!(copy("4", &[]) != copy("5", &[]), "without a seed each run has its own");
     let has = |bytes: &[u8], word: &[u8]| bytes.windows(word.len()).any(|window| window == word);

@@ -1,8 +1,7 @@
 //! Renders consecutive pages in parallel, into a buffer that is used again.
 
 use super::{
-    keys::Keys,
-    page::render,
+    page::{Replacements, render},
     survey::{Segment, Survey},
 };
 use crate::base::parallel;
@@ -18,7 +17,7 @@ const TASK_SEGMENTS: usize = 32;
 pub(super) fn render_batch(
     survey: &Survey<'_>,
     segments: &mut impl Iterator<Item = Segment>,
-    keys: &Keys,
+    replacements: Replacements<'_>,
     batch: &mut Vec<u8>,
 ) {
     let len_of = |segment: &Segment| survey.bytes(segment).len();
@@ -39,7 +38,7 @@ pub(super) fn render_batch(
     parallel::map_owned(tasks, |(task, mut rest)| {
         for segment in task {
             let out = rest.split_off_mut(..len_of(segment)).unwrap_or_default();
-            render(segment.view, segment.first, survey.bytes(segment), keys, out);
+            render(segment.view, segment.first, survey.bytes(segment), replacements, out);
         }
     });
 }

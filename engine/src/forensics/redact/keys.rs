@@ -1,22 +1,25 @@
 //! Redacts the keys that clients wrote.
 
-use std::{
-    fs::File,
-    hash::Hasher as _,
-    io::{self, Read as _},
-};
+use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 
 use sha2::{Digest as _, Sha256};
 use siphasher::sip::SipHasher13;
 
-/// Selects how to redact the keys that clients wrote, in records and in the permissions of roles.
-#[derive(Clone, Debug, Default)]
+/// Selects how to redact the keys that clients wrote, in records and in the permissions of roles,
+/// and the names of users and roles. By default, they are replaced with a random mapping.
+#[derive(Clone, Debug)]
 pub enum Keys {
-    /// The keys are copied unchanged.
-    #[default]
+    /// The keys and names are copied unchanged.
     Keep,
-    /// The keys are replaced by this mapping.
+    /// The keys are replaced by this mapping. The names, except `root`, are replaced by others with
+    /// the same lengths and order.
     Replace(KeyMap),
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Self::Replace(KeyMap::random())
+    }
 }
 
 /// Path segments that name a type of object and reveal nothing else. They stay.
@@ -87,7 +90,7 @@ const WELL_KNOWN: [&[u8]; 62] = [
 
 /// Replaces keys, but preserves their lengths, separators, types of characters and common prefixes.
 ///
-/// Letters are replaced by letters and digits by digits; other ASCII bytes stay. The replacement of
+/// Letters are replaced by letters and digits by digits; ASCII punctuation stays. The replacement of
 /// a byte depends on the bytes before it in its path segment and on a secret. Therefore equal
 /// prefixes stay equal and different keys stay different, but only someone who knows the secret can
 /// test guesses. The order of keys changes.
@@ -113,13 +116,10 @@ impl KeyMap {
     }
 
     /// Creates a mapping with a random secret.
-    ///
-    /// # Errors
-    /// If the system has no random numbers.
-    pub fn random() -> io::Result<Self> {
-        let mut secret = [0; 32];
-        File::open("/dev/urandom")?.read_exact(&mut secret)?;
-        Ok(Self::new(&secret))
+    pub fn random() -> Self {
+        // The standard library takes the key of this hash from the system's random numbers.
+        let state = RandomState::new();
+        Self { secret: (state.hash_one(0_u8), state.hash_one(1_u8)) }
     }
 
     /// Replaces `key` in place.
@@ -155,6 +155,12 @@ impl KeyMap {
                 b'0'..=b'9' => (b'0', 10),
                 // Only the low four bits change, so valid UTF-8 stays valid.
                 0x80..=0xbf => (*byte & 0xf0, 16),
+                // These begin characters of the same length.
+                0xc2..=0xdf => (0xc2, 30),
+                0xe1..=0xec => (0xe1, 12),
+                // These are common only in binary keys. NUL stays, because it ends an open range.
+                0x01..=0x1f => (0x01, 31),
+                0xf5..=0xff => (0xf5, 11),
                 _ => continue,
             };
             let rotated = (u64::from(*byte - first) + shift % alphabet_len) % alphabet_len;
@@ -206,6 +212,17 @@ mod tests {
             text.as_bytes().split(|b| *b == b'/').nth(3)
         );
         assert_ne!(replaced(&KeyMap::new(b"t"), b"acme-prod"), replaced(&map, b"acme-prod"));
+    }
+
+    #[test]
+    fn a_binary_key_is_replaced_too() {
+        let map = KeyMap::new(b"s");
+        for byte in [0x01, 0x1f, 0x80, 0xc2, 0xe1, 0xff] {
+            let key = replaced(&map, &[byte; 64]);
+            assert!(key.iter().filter(|it| **it == byte).count() < 16, "{key:x?}");
+        }
+        let text = "ü ж ก 한 日本 😀 \u{10ffff}".repeat(20);
+        assert_ne!(String::from_utf8(replaced(&map, text.as_bytes())).unwrap(), text);
     }
 
     #[test]

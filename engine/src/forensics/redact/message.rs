@@ -12,7 +12,7 @@ pub(super) enum Field {
     Number,
     /// A key that a client wrote.
     Key,
-    /// A name that other records refer to, which stays.
+    /// The name of a user or role.
     Name,
     /// Content that must not be copied.
     Secret,
@@ -80,7 +80,7 @@ pub(super) fn add_message_ops(
             (SpanKind::Varint, _) => Op::ZeroVarint,
             (SpanKind::Fixed | SpanKind::Group, _) => Op::Zero,
             (SpanKind::Bytes, Some(Field::Key)) => Op::Key,
-            (SpanKind::Bytes, Some(Field::Name)) => Op::Keep,
+            (SpanKind::Bytes, Some(Field::Name)) => Op::Name,
             (SpanKind::Bytes, Some(Field::Message(schema))) => {
                 ops.push(Op::Keep, shifted(handled_to..span.value.start, base));
                 handled_to = span.value.end;

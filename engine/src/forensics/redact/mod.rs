@@ -7,7 +7,7 @@
 //! therefore never copied.
 //!
 //! A replacement depends only on the position and length of the data, never on its content. Keys
-//! stay, or are replaced by a keyed mapping that preserves their shape: see [`Keys`].
+//! and names are the exception, because they must stay different: see [`Keys`].
 //!
 //! Start reading at [`redact_file`].
 
@@ -15,6 +15,7 @@ mod batch;
 mod json;
 mod keys;
 mod message;
+mod names;
 mod page;
 mod record;
 mod survey;

@@ -2,7 +2,8 @@
 
 use super::{
     json,
-    keys::Keys,
+    keys::KeyMap,
+    names::Names,
     record::{Element, Op, Ops, add_record_ops, is_record, key_op},
     survey::{Class, View},
 };
@@ -25,16 +26,25 @@ const SECTOR: usize = 512;
 /// Maximum nesting of inline buckets.
 const MAX_INLINE_DEPTH: usize = 8;
 
+/// The replacements of keys and of names, or `None` if both are kept.
+pub(super) type Replacements<'r> = Option<(&'r KeyMap, &'r Names<'r>)>;
+
 /// Overwrites `out` with the copy of `page`, which has the same length. Its first page has the
 /// number `id`.
-pub(super) fn render(view: View, id: u64, page: &[u8], keys: &Keys, out: &mut [u8]) {
+pub(super) fn render(
+    view: View,
+    id: u64,
+    page: &[u8],
+    replacements: Replacements<'_>,
+    out: &mut [u8],
+) {
     out.fill(0);
     match view {
         View::Meta => render_meta(page, out),
         View::Tree(class) => {
             copy_header(page, out);
             if let Some(page) = Page::claimed(PageId(id), page) {
-                render_tree_page(class, &page, keys, out);
+                render_tree_page(class, &page, replacements, out);
             }
         }
         View::Header => {
@@ -134,16 +144,30 @@ fn render_meta(page: &[u8], out: &mut [u8]) {
 
 /// Copies the structure of a branch, leaf or freelist page, and the allowed parts of its records.
 /// The caller copies the header.
-fn render_tree_page(class: Class, page: &Page<'_>, keys: &Keys, out: &mut [u8]) {
+fn render_tree_page(class: Class, page: &Page<'_>, replacements: Replacements<'_>, out: &mut [u8]) {
     if page.header.flags.0 == layout::FLAG_FREELIST {
         return render_freelist(page.bytes(), out);
     }
+    if let Ok(Node::Branch(branch)) = page.node() {
+        for index in 0..branch.count() {
+            copy_element(page.bytes(), out, PAGE_HEADER + index * ELEMENT);
+        }
+    }
+
+    for (op, range) in node_ops(class, page).in_order() {
+        let (Some(from), Some(out)) = (page.bytes().get(range.clone()), out.get_mut(range.clone()))
+        else {
+            continue;
+        };
+        apply(*op, from, out, replacements);
+    }
+}
+
+/// Returns the operations for the keys of a branch page, or for the content of a leaf page.
+fn node_ops(class: Class, page: &Page<'_>) -> Ops {
     let mut ops = Ops::default();
     match page.node() {
         Ok(Node::Branch(branch)) => {
-            for index in 0..branch.count() {
-                copy_element(page.bytes(), out, PAGE_HEADER + index * ELEMENT);
-            }
             for index in 0..branch.disjoint() {
                 let Ok(child) = branch.child(index) else { continue };
                 if let Some(offset) = offset_in(page.bytes(), child.key) {
@@ -153,20 +177,20 @@ fn render_tree_page(class: Class, page: &Page<'_>, keys: &Keys, out: &mut [u8]) 
         }
         Ok(Node::Leaf(found)) => add_leaf_ops(class, page.bytes(), &found, 0, 0, &mut ops),
         // There are more elements than fit, which the copied header shows.
-        Err(_) => return,
+        Err(_) => {}
     }
+    ops
+}
 
-    for (op, range) in ops.in_order() {
-        let (Some(from), Some(out)) = (page.bytes().get(range.clone()), out.get_mut(range.clone()))
-        else {
-            continue;
-        };
-        apply(*op, from, out, keys);
-    }
+/// Returns the names in the tree page `page`, which has the number `id`.
+pub(super) fn names_in(class: Class, id: u64, page: &[u8]) -> Vec<&[u8]> {
+    let ops = Page::claimed(PageId(id), page).map(|it| node_ops(class, &it)).unwrap_or_default();
+    let names = ops.in_order().filter(|(op, _)| *op == Op::Name);
+    names.filter_map(|(_, range)| page.get(range.clone())).collect()
 }
 
 /// Writes the result of `op` for the bytes `from` to `out`, which has the same length.
-fn apply(op: Op, from: &[u8], out: &mut [u8], keys: &Keys) {
+fn apply(op: Op, from: &[u8], out: &mut [u8], replacements: Replacements<'_>) {
     match op {
         Op::Keep => out.copy_from_slice(from),
         Op::Filler => write_filler(out),
@@ -178,10 +202,14 @@ fn apply(op: Op, from: &[u8], out: &mut [u8], keys: &Keys) {
         }
         Op::Key => {
             out.copy_from_slice(from);
-            if let Keys::Replace(map) = keys {
-                map.replace(out);
+            if let Some((keys, _)) = replacements {
+                keys.replace(out);
             }
         }
+        Op::Name => match replacements.map_or(Some(from), |(_, names)| names.replacement(from)) {
+            Some(name) => out.copy_from_slice(name),
+            None => write_filler(out),
+        },
         Op::Json => {
             out.copy_from_slice(from);
             json::scrub(out);

@@ -27,6 +27,8 @@ pub(super) enum Op {
     ZeroVarint,
     /// Keep or replace a key that a client wrote.
     Key,
+    /// Keep or replace the name of a user or role, or a key in a bucket that is not etcd's.
+    Name,
     /// Replace the contents of strings in JSON.
     Json,
 }
@@ -52,7 +54,7 @@ impl Ops {
     /// last, and among these the replacements, so that bytes which two intact records claim are
     /// replaced.
     pub(super) fn in_order(&self) -> impl Iterator<Item = &(Op, Range<usize>)> {
-        let keeps = |(op, _): &&(Op, Range<usize>)| *op == Op::Keep;
+        let keeps = |(op, _): &&(Op, Range<usize>)| matches!(op, Op::Keep | Op::Name);
         let replaces = move |op: &&(Op, Range<usize>)| !keeps(op);
         let broken = self.broken.iter().filter(replaces).chain(self.broken.iter().filter(keeps));
         broken.chain(self.intact.iter().filter(keeps)).chain(self.intact.iter().filter(replaces))
@@ -174,8 +176,9 @@ pub(super) fn key_op(class: Class, key: &[u8]) -> Op {
         Class::Meta | Class::Cluster | Class::Auth => {
             SETTINGS.iter().any(|name| key == name.as_bytes())
         }
-        Class::Buckets | Class::Users | Class::Roles => key.len() <= MAX_NAME_BYTES,
-        Class::Other => true,
+        Class::Buckets => key.len() <= MAX_NAME_BYTES,
+        Class::Users | Class::Roles if key.len() > MAX_NAME_BYTES => false,
+        Class::Users | Class::Roles | Class::Other => return Op::Name,
         Class::Alarm => return Op::Zero,
         Class::Unknown => {
             is_revision(key)

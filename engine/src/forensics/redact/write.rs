@@ -9,11 +9,12 @@ use std::{
 use super::{
     batch::render_batch,
     keys::Keys,
-    page::{blank, is_zero},
+    names::Names,
+    page::{Replacements, blank, is_zero},
     survey::{Survey, View},
 };
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Code, Finding, Place, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
     base::parallel,
@@ -22,6 +23,7 @@ use crate::{
     base::source::{self, Access, Source},
     base::staging::{self, Filesystem, IoError, Space, SpaceError, Stage, Staged, TargetError},
     formats::bolt::{self, ReadError},
+    keyspace::schema::bucket::{AUTH_ROLES, AUTH_USERS},
     keyspace::snapshot::{self, Digest, Image, Trailer, Verification},
 };
 
@@ -100,6 +102,10 @@ pub fn redact_file(
     progress: &dyn Progress,
 ) -> Result<Staged<Redacted>, Error> {
     let survey = Survey::new(image.database(), Limits::default(), progress)?;
+    let replacements = match keys {
+        Keys::Keep => None,
+        Keys::Replace(map) => Some((map, &Names::of(&survey, progress)?)),
+    };
     let size_bytes = file_len(image);
     let target = staging::Target::find(target)?;
     let path = target.require_file()?;
@@ -113,7 +119,7 @@ pub fn redact_file(
     // Writing and verifying each hash a whole file on one core. Only the trailer depends on the
     // verification.
     let (written, original) = parallel::join(
-        || write_database(image, &survey, keys, &mut file, progress),
+        || write_database(image, &survey, replacements, &mut file, progress),
         || examine_original(image, &survey, &CancellationOnly(progress)),
     );
     let (of_original, mut redacted) = original?;
@@ -138,36 +144,52 @@ pub fn redact_file(
     copy.check()?;
     if of_copy.damaged && !of_original.damaged {
         let first = of_copy.findings.into_iter().find(|found| found.severity == Severity::Damage);
-        let unknown = || {
-            Finding::damage(
-                Code::Digest,
-                crate::base::finding::Place::File,
-                "its SHA-256 checksum does not match",
-            )
-        };
+        let unknown =
+            || Finding::damage(Code::Digest, Place::File, "its SHA-256 checksum does not match");
         return Err(Error::NotSound { finding: Box::new(first.unwrap_or_else(unknown)) });
     }
 
+    let original_place = |place: &Place| place_in_copy(place, replacements);
+    let (original, copy) = (&of_original.findings, &of_copy.findings);
+    redacted.lost = missing_findings((original, &original_place), (copy, &Place::clone), keys);
+    redacted.gained = missing_findings((copy, &Place::clone), (original, &original_place), keys);
+    Ok(Staged::new(stage, path.to_path_buf(), redacted))
+}
+
+/// Returns the place in the copy that corresponds to `place` in the original.
+fn place_in_copy(place: &Place, replacements: Replacements<'_>) -> Place {
+    if let Place::Record { bucket: bucket @ (AUTH_USERS | AUTH_ROLES), key } = place
+        && let Some(name) = replacements.and_then(|(_, names)| names.replacement(key))
+    {
+        return Place::Record { bucket, key: name.to_vec() };
+    }
+    place.clone()
+}
+
+/// The findings of a file, and a function that returns their places in the copy.
+type PlacedFindings<'f> = (&'f [Finding], &'f dyn Fn(&Place) -> Place);
+
+/// Returns the findings in `from` that are not in `among`.
+fn missing_findings(
+    from: PlacedFindings<'_>,
+    among: PlacedFindings<'_>,
+    keys: &Keys,
+) -> Vec<Finding> {
     let is_same = |a: &Finding, b: &Finding| match keys {
         Keys::Keep => a == b,
-        // The messages contain keys, so they differ.
-        Keys::Replace(_) => (a.severity, a.code, &a.place) == (b.severity, b.code, &b.place),
+        // The messages contain keys and names, so they differ.
+        Keys::Replace(_) => a.severity == b.severity,
     };
-    let missing_findings = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
-        let order = |a: &Finding, b: &Finding| (&a.place, a.code).cmp(&(&b.place, b.code));
-        let mut sorted: Vec<&Finding> = among.iter().collect();
-        sorted.sort_by(|a, b| order(a, b));
-        let is_among = |finding: &&Finding| {
-            let start = sorted.partition_point(|other| order(other, finding).is_lt());
-            let near = sorted.iter().skip(start);
-            near.take_while(|other| order(other, finding).is_eq())
-                .any(|other| is_same(other, finding))
-        };
-        from.iter().filter(|finding| !is_among(finding)).cloned().collect()
+    let ((from, place_of_from), (among, place_of_among)) = (from, among);
+    let mut sorted =
+        Vec::from_iter(among.iter().map(|it| ((place_of_among(&it.place), it.code), it)));
+    sorted.sort_by(|a, b| a.0.cmp(&b.0));
+    let is_among = |finding: &Finding| {
+        let wanted = (place_of_from(&finding.place), finding.code);
+        let near = sorted.iter().skip(sorted.partition_point(|(at, _)| *at < wanted));
+        near.take_while(|(at, _)| *at == wanted).any(|(_, other)| is_same(other, finding))
     };
-    redacted.lost = missing_findings(&of_original.findings, &of_copy.findings);
-    redacted.gained = missing_findings(&of_copy.findings, &of_original.findings);
-    Ok(Staged::new(stage, path.to_path_buf(), redacted))
+    from.iter().filter(|finding| !is_among(finding)).cloned().collect()
 }
 
 /// Describes the copy that [`redact_file`] would write, without writing it or comparing findings.
@@ -270,7 +292,7 @@ impl From<io::Error> for WriteError {
 fn write_database(
     image: &Image<'_>,
     survey: &Survey<'_>,
-    keys: &Keys,
+    replacements: Replacements<'_>,
     file: &mut Bulk<'_>,
     progress: &dyn Progress,
 ) -> Result<Sha256Hasher, WriteError> {
@@ -287,10 +309,10 @@ fn write_database(
     // One batch is written while the next is rendered.
     let mut segments = survey.segments();
     let (mut current, mut next) = (Vec::new(), Vec::new());
-    render_batch(survey, &mut segments, keys, &mut current);
+    render_batch(survey, &mut segments, replacements, &mut current);
     while !current.is_empty() {
         progress.go_on()?;
-        let render_next = || render_batch(survey, &mut segments, keys, &mut next);
+        let render_next = || render_batch(survey, &mut segments, replacements, &mut next);
         parallel::join(|| append(&current), render_next).0?;
         progress.advance(current.len() as u64);
         std::mem::swap(&mut current, &mut next);

@@ -1,5 +1,5 @@
-//! Writes a copy of a database without its values, to share with others. Structure, sizes and
-//! revisions stay the same.
+//! Writes a copy of a database without its values, keys and names, to share with others.
+//! Structure, sizes and revisions stay the same.
 
 use std::{ops::Range, path::Path};
 
@@ -30,7 +30,7 @@ pub struct Options {
     pub access: Access,
     /// Keys for encrypted files, and object stores.
     pub unpacking: Unpacking,
-    /// Whether to keep or replace keys.
+    /// Whether to keep or replace keys, and the names of users and roles. The default replaces them.
     pub keys: Keys,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
@@ -52,7 +52,7 @@ pub struct Redacted {
     /// digest was right.
     #[serde(rename = "sha256", skip_serializing_if = "Option::is_none")]
     pub digest: Option<Digest>,
-    /// What happened to keys: `kept` or `replaced`.
+    /// What happened to keys and names: `kept` or `replaced`.
     pub keys: &'static str,
     /// Number of pages that could not be parsed. The copy has at most their headers.
     pub blanked_pages: u64,
