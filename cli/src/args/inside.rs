@@ -300,6 +300,9 @@ pub struct Carve {
     /// Stop after this many records.
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
+    /// Include the values of Kubernetes Secrets in the output of `-w json`.
+    #[arg(long, conflicts_with = "no_values")]
+    pub show_secrets: bool,
     /// Show the length of each value instead of the value.
     #[arg(long)]
     pub no_values: bool,

@@ -18,6 +18,7 @@ pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     options.prefix = args.prefix.bytes()?;
     options.limit = args.limit;
     options.no_values = args.no_values || context.global.format != Format::Json;
+    options.show_secrets = args.show_secrets;
 
     let listing = Listing::on_terminal().filter(|_| context.global.format != Format::Json);
     let render = |record: Carved| match (context.global.format, listing) {

@@ -52,7 +52,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     (options.since, options.past) = (since, args.past);
     options.revision =
         input::last_revision(context, path, &mut options.reading, (args.rev, at), args.past)?;
-    (options.no_values, options.no_secrets) = (omits_values(format, values), !values.values);
+    (options.no_values, options.show_secrets) = (omits_values(format, values), values.values);
 
     let lost = MissingKeys {
         context,
@@ -178,7 +178,7 @@ fn list_changes(
     events: Option<Events>,
 ) -> Result<Answer> {
     let mut format = context.global.format;
-    (options.no_values, options.no_secrets) = (omits_values(format, values), !values.values);
+    (options.no_values, options.show_secrets) = (omits_values(format, values), values.values);
     let without_time = AtomicU64::new(0);
     if events == Some(Events::Timesketch) {
         (format, options.no_values) = (Format::Simple, !values.values);

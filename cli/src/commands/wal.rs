@@ -29,7 +29,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     (options.from, options.to, options.types) = (args.from, args.to, args.types.clone());
     options.key_prefix = args.key_prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec());
     (options.passwords, options.no_values) = (args.show_passwords, args.no_values);
-    (options.no_secrets, options.tail) = (!args.show_secrets, args.tail);
+    (options.show_secrets, options.tail) = (args.show_secrets, args.tail);
 
     let format = context.global.format;
     let listing =

@@ -11,7 +11,7 @@ use crate::{
     forensics::salvage::{self, Carver, Fates},
     input::member,
     jobs::{
-        Answered, KeyName, Long, Sink, ask,
+        Answered, KeyName, Long, ShownValues, Sink, ask,
         reading::{json::base64_or_null, sink::sink_error},
     },
     keyspace::mvcc::has_prefix,
@@ -32,6 +32,8 @@ pub struct Options {
     pub limit: Option<u64>,
     /// Whether to omit values.
     pub no_values: bool,
+    /// Whether to include the values of Kubernetes Secrets. Otherwise each omission is marked.
+    pub show_secrets: bool,
     /// Limits on memory and work for hostile inputs.
     pub limits: Limits,
 }
@@ -69,6 +71,9 @@ pub struct Carved {
         serialize_with = "base64_or_null"
     )]
     pub value: Option<Vec<u8>>,
+    /// Whether the value was omitted because it belongs to a Secret.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub value_omitted: bool,
     /// The page in which the record begins.
     pub page: u64,
     /// Index of the record's element in its leaf page.
@@ -122,9 +127,9 @@ pub fn carve<T, S: Sink<T>>(
         if count > 0 {
             let fates =
                 Fates::read(input.bytes(), keys, options.limits, progress).map_err(to_job_error)?;
+            let shown = ShownValues::new(options.no_values, !options.show_secrets);
             let mut push = |record: &salvage::Carved<'_>| {
-                sink_failure =
-                    sink.push(render(Carved::of(record, &fates, !options.no_values))).err();
+                sink_failure = sink.push(render(Carved::of(record, &fates, shown))).err();
                 sink_failure.is_none()
             };
             if count == kept.len() as u64 {
@@ -173,9 +178,11 @@ pub(crate) fn to_job_error(error: salvage::Error) -> Error {
 
 impl Carved {
     /// Describes a carved `record`, with what `fates` says has become of it.
-    fn of<'a>(record: &salvage::Carved<'a>, fates: &Fates<'a>, includes_value: bool) -> Self {
+    fn of<'a>(record: &salvage::Carved<'a>, fates: &Fates<'a>, shown: ShownValues) -> Self {
         let (state, tier) = fates.of(record);
         let salvage::Carved { revision, key, value: bytes, fields, .. } = record;
+        let value_omitted = !revision.tombstone && shown.hides_secret(key, bytes);
+        let has_value = !revision.tombstone && !value_omitted && shown != ShownValues::Lengths;
         Self {
             key: KeyName(key.clone()),
             revision: revision.revision.main,
@@ -185,7 +192,8 @@ impl Carved {
             version: fields.map(|(_, version, _)| version),
             lease: fields.map(|(.., lease)| format!("{lease:x}")),
             value_bytes: bytes.len(),
-            value: (includes_value && !revision.tombstone).then(|| bytes.to_vec()),
+            value: has_value.then(|| bytes.to_vec()),
+            value_omitted,
             page: record.page.0,
             element: record.index,
             offset: record.offset,

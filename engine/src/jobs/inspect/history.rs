@@ -39,8 +39,8 @@ pub struct Options {
     pub revision: i64,
     /// Whether to omit values.
     pub no_values: bool,
-    /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
-    pub no_secrets: bool,
+    /// Whether to include the values of Kubernetes Secrets. Otherwise each omission is marked.
+    pub show_secrets: bool,
     /// Include only the changes that may have been written at this time or later. A continuous
     /// archive is then read from the nearest base.
     pub since: Option<Time>,
@@ -146,7 +146,7 @@ pub fn history(
             revision_timeline: &clock,
             wal_history: &past,
             shows_keys: false,
-            shown_values: ShownValues::new(options.no_values, options.no_secrets),
+            shown_values: ShownValues::new(options.no_values, !options.show_secrets),
         };
         let since = Since::with_past(options.since, input, &space, &clock, &past);
         let filter = since.change_filter(

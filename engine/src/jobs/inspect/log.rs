@@ -44,8 +44,8 @@ pub struct Options {
     pub prefix: Vec<u8>,
     /// Whether to omit values.
     pub no_values: bool,
-    /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
-    pub no_secrets: bool,
+    /// Whether to include the values of Kubernetes Secrets. Otherwise each omission is marked.
+    pub show_secrets: bool,
     /// Include only the changes that may have been written at this time or later. A continuous
     /// archive is then read from the nearest base.
     pub since: Option<Time>,
@@ -145,7 +145,7 @@ pub fn log<T: Send, S: Sink<T>>(
             revision_timeline: &clock,
             wal_history: &past,
             shows_keys: true,
-            shown_values: ShownValues::new(options.no_values, options.no_secrets),
+            shown_values: ShownValues::new(options.no_values, !options.show_secrets),
         };
         let convert = |(merged, missing_versions): &Row<'_, '_>| {
             render(Change {

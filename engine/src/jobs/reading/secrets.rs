@@ -16,7 +16,7 @@ pub enum ShownValues {
 }
 
 impl ShownValues {
-    /// Combines the two options that the jobs have for this.
+    /// Selects the values from what is to be omitted.
     pub fn new(no_values: bool, no_secrets: bool) -> Self {
         match (no_values, no_secrets) {
             (true, _) => Self::Lengths,

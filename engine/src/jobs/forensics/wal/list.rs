@@ -44,8 +44,8 @@ pub struct Options {
     pub passwords: bool,
     /// Whether to show only the lengths of values.
     pub no_values: bool,
-    /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
-    pub no_secrets: bool,
+    /// Whether to include the values of Kubernetes Secrets. Otherwise each omission is marked.
+    pub show_secrets: bool,
 }
 
 /// Facts about the whole WAL.

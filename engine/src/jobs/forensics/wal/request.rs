@@ -36,7 +36,7 @@ pub(super) struct RequestJson {
 
 /// Describes a decoded entry. The options select the values and passwords that it shows.
 pub(super) fn describe(decoded: &Decoded, options: &Options) -> RequestJson {
-    let shown = ShownValues::new(options.no_values, options.no_secrets);
+    let shown = ShownValues::new(options.no_values, !options.show_secrets);
     match decoded {
         Decoded::Empty => RequestJson { kind: "empty", fields: Map::new() },
         Decoded::Request(request) => describe_internal(request, options.passwords, shown),
