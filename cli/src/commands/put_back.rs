@@ -59,6 +59,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         if args.exact { Which::Key } else { Which::Prefix }(args.prefix.as_bytes().to_vec());
     (options.overwrite, options.detach_leases, options.dry_run) =
         (args.overwrite, args.detach_leases, args.dry_run);
+    options.bypass_api_server = args.bypass_api_server;
     options.quota_bytes = args.quota_backend_bytes;
 
     let missing_keys = deletion::MissingKeys {

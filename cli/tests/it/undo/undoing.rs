@@ -132,7 +132,12 @@ fn the_library_guards_the_objects_of_kubernetes() {
         let (dir, mut options) = (case(name), put_back::Options::default());
         options.which = Which::Prefix(b"/".to_vec());
         let taken = put_back::take(&dir.path().join(file), &options, &Silent).unwrap().answer;
-        assert_eq!(taken.require_no_objects().err().map(|error| error.next().unwrap()), right);
+        let mut refusal = |bypass_api_server| {
+            options.bypass_api_server = bypass_api_server;
+            let ended = taken.put_back(&Members(Vec::new()), &options, &Silent, &mut |_| {});
+            ended.err().and_then(|error| error.next()).filter(|hint| *hint == Hint::ApiServer)
+        };
+        assert_eq!([false, true].map(&mut refusal), [right, None], "{name}");
     }
 }
 

@@ -18,8 +18,8 @@ pub use dump::is_dump;
 pub use quota::QuotaDoubt;
 
 use crate::{
-    base::progress::Progress,
-    error::Error,
+    base::{finding::counted, progress::Progress, text::visible},
+    error::{Cause, Error, Hint},
     formats::pb::{
         kvpb::PutRequest,
         rpcpb::{StatusResponse, TxnResponse},
@@ -67,6 +67,8 @@ pub struct Options {
     pub include_unproven: bool,
     /// Whether to accept a JSON dump in which no key has a value.
     pub allow_empty_values: bool,
+    /// Whether to write Kubernetes objects, although that skips the checks of their API server.
+    pub bypass_api_server: bool,
     /// Whether to only read from the server.
     pub dry_run: bool,
     /// The quota of a server that does not report it. If the server reports one, the smaller of the
@@ -205,12 +207,37 @@ impl Taken {
         self.has_rounded_leases && dump::is_too_large_for_float(lease)
     }
 
+    /// Refuses the keys that an API server should write, as [`Taken::put_back`] does by default.
+    /// Without the feature `kube`, these are all keys below `/registry/`.
+    ///
+    /// # Errors
+    /// With [`Hint::ApiServer`], if a key holds a Kubernetes object.
+    pub fn require_no_objects(&self) -> Result<(), Error> {
+        #[cfg(feature = "kube")]
+        let mut objects = self.objects().map(|(key, _)| key);
+        #[cfg(not(feature = "kube"))]
+        let mut objects =
+            self.puts.iter().map(|put| &*put.key).filter(|key| key.starts_with(b"/registry/"));
+
+        let Some(first) = objects.next() else { return Ok(()) };
+        let keys = counted(
+            1 + objects.count() as u64,
+            "key contains a Kubernetes object",
+            "keys contain Kubernetes objects",
+        );
+        let why = format!("{keys}, such as {}", visible(first));
+        Err(Error::new(Cause::Option(why.into()))
+            .with_message_prefix("nothing was written")
+            .hint(Hint::ApiServer))
+    }
+
     /// Writes the keys to `target`, and calls `done` for each.
     ///
     /// # Errors
     /// If the server fails or refuses, or the work was interrupted. The keys that were reported to
-    /// `done` stay written. With [`Hint::Quota`](crate::Hint::Quota) and before any write, if the
-    /// keys may pass the quota of a member.
+    /// `done` stay written. Nothing is written if the keys may pass the quota of a member
+    /// ([`Hint::Quota`]), or if they hold Kubernetes objects and [`Options::bypass_api_server`] is
+    /// not set ([`Hint::ApiServer`]).
     pub fn put_back(
         &self,
         target: &dyn Target,
@@ -234,6 +261,9 @@ impl Taken {
         warn: &mut dyn FnMut(QuotaDoubt),
         done: &mut dyn FnMut(Done),
     ) -> Result<(), Error> {
+        if !options.bypass_api_server {
+            self.require_no_objects()?;
+        }
         quota::check(self, target, options, progress)?.into_iter().for_each(warn);
         for key in &self.uncertain {
             done(Done { key: KeyName(key.clone()), outcome: Outcome::Uncertain, detached: false });

@@ -1,11 +1,7 @@
 //! Finds the keys that belong to a Kubernetes API server, which should write them itself.
 
 use super::Taken;
-use crate::{
-    base::{finding::counted, text::visible},
-    error::{Cause, Error, Hint},
-    kubernetes::kube::{KeyContent, ObjectKey, PREFIX, Prefixes},
-};
+use crate::kubernetes::kube::{KeyContent, ObjectKey, PREFIX, Prefixes};
 
 pub(super) fn cluster_prefixes(keys: &[&[u8]]) -> Vec<String> {
     let clusters = Prefixes::new(None).add_clusters(keys.iter().copied());
@@ -41,24 +37,5 @@ impl Taken {
             self.objects().all(|(key, _)| key.starts_with(format!("{prefix}/").as_bytes()))
         };
         self.clusters.iter().rfind(has_all).filter(|_| self.clusters.len() > 1).map(String::as_str)
-    }
-
-    /// Refuses keys that belong to an API server. Call it before [`Taken::put_back`], which writes
-    /// any key.
-    ///
-    /// # Errors
-    /// With [`Hint::ApiServer`], if there are [`Taken::objects`].
-    pub fn require_no_objects(&self) -> Result<(), Error> {
-        let mut objects = self.objects();
-        let Some((first, _)) = objects.next() else { return Ok(()) };
-        let keys = counted(
-            1 + objects.count() as u64,
-            "key contains a Kubernetes object",
-            "keys contain Kubernetes objects",
-        );
-        let why = format!("{keys}, such as {}", visible(first));
-        Err(Error::new(Cause::Option(why.into()))
-            .with_message_prefix("nothing was written")
-            .hint(Hint::ApiServer))
     }
 }
