@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use clap::error::ContextValue;
 use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, SystemFault, finding::Integrity, snapshot};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown, low_level};
@@ -196,16 +197,45 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
 
 /// Prints a mistake in the command line, or the help that it asks for. clap repeats arguments as
 /// they were typed, so it only prints the error itself if no secret or control character can show.
-pub fn usage(error: &clap::Error) -> ExitCode {
-    let has_control_character =
-        env::args_os().any(|word| visible(word.as_encoded_bytes()) != word.to_string_lossy());
-    let text = match secrets::safe_error_text(error) {
+pub fn usage(mut error: clap::Error) -> ExitCode {
+    let has_control_character = escape_quoted_arguments(&mut error)
+        || env::args_os().any(|word| visible(word.as_encoded_bytes()) != word.to_string_lossy());
+    let mut text = match secrets::safe_error_text(&error) {
         Some(text) => text,
         None if has_control_character && error.use_stderr() => error.to_string(),
         None => error.exit(),
     };
+    // The message of a value's parser may quote the value too.
+    if let Some(cause) = std::error::Error::source(&error) {
+        let cause = secrets::hidden(&cause.to_string());
+        text = text.replace(&cause, &output::escape(&cause));
+    }
     text.lines().for_each(|line| say_unwrapped(&output::escape(line)));
     Exit::Failure.into()
+}
+
+/// Escapes the arguments and tips in `error`, whose line breaks could not be told from clap's own in
+/// its text. Returns whether there was anything to escape.
+fn escape_quoted_arguments(error: &mut clap::Error) -> bool {
+    let is_raw = |text: &str| output::escape(text) != text;
+    // A secret is only recognised as it was typed.
+    let escaped = |text: &str| output::escape(&secrets::hidden(text));
+    let changed = Vec::from_iter(error.context().filter_map(|(kind, value)| match value {
+        ContextValue::String(text) if is_raw(text) => {
+            Some((kind, ContextValue::String(escaped(text))))
+        }
+        ContextValue::StyledStrs(tips) if tips.iter().any(|tip| is_raw(&tip.to_string())) => {
+            let tips = tips.iter().map(|tip| escaped(&tip.to_string()).into());
+            Some((kind, ContextValue::StyledStrs(tips.collect())))
+        }
+        _ => None,
+    }));
+
+    let has_changed = !changed.is_empty();
+    for (kind, value) in changed {
+        error.insert(kind, value);
+    }
+    has_changed
 }
 
 /// After all other output, prints how to look up the codes of findings.

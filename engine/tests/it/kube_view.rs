@@ -323,7 +323,7 @@ proptest! {
         object in object(),
     ) {
         if let Ok(template) = Template::parse(&template) {
-            let _written = template.write(&object, &mut std::io::sink());
+            let _written = template.write(&object, true, &mut std::io::sink());
         }
         let _columns = Columns::parse(&template, true);
         let _chosen = LabelSelector::parse(&template).map(|selector| selector.matches(&object));
@@ -337,6 +337,6 @@ fn a_path_that_selects_too_many_values_is_an_error() {
     let deep = (0..100).fold(Value::Null, |inner, _| json!({"a": inner}));
     let wide = Value::from(vec![deep; 2000]);
     let template = Template::parse("{..a..a..a..a}").unwrap();
-    let error = template.write(&wide, &mut std::io::sink()).unwrap_err();
+    let error = template.write(&wide, false, &mut std::io::sink()).unwrap_err();
     assert!(error.to_string().contains("use field names instead of `..`"), "{error}");
 }

@@ -42,6 +42,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
 
     let escapes = io::stdout().is_terminal();
+    options.escape_values = escapes;
     let begin = || Text { spool: Spool::default(), escapes };
     let answered =
         objects::with_notes_printed(context, get(&args.input.path, &options, &context.ui, begin)?);

@@ -174,3 +174,42 @@ fn json_and_yaml_are_escaped_on_a_terminal_and_the_json_means_the_same() {
     assert_eq!(serde_json::from_str::<Value>(&text).unwrap()["users"], piped["users"]);
     assert!(piped["users"].to_string().contains('\u{202e}'));
 }
+
+#[test]
+fn a_line_break_in_an_object_begins_no_line_on_a_terminal() {
+    let dir = files();
+    let get = "kube get backups/1.db configmaps -n ns -q --no-headers -o";
+    for (format, prefix) in [
+        ("name", "configmap/"),
+        ("custom-columns=NAME:.metadata.name", ""),
+        (r#"jsonpath={range.items[*]}{.metadata.name}{"\n"}{end}"#, ""),
+    ] {
+        let line = format!("{get} {format}");
+        let text = on_terminal(dir.path(), &line, &[]);
+        assert!(text.contains(&format!("\n{prefix}2\\n\n")), "{format}: {text:?}");
+        assert!(!text.contains("\n\n") && !text.contains(is_raw), "{format}: {text:?}");
+
+        let piped = etcdsnap_command().args(line.split(' ')).current_dir(&dir).output().unwrap();
+        let piped = String::from_utf8(piped.stdout).unwrap();
+        assert!(piped.contains(&format!("\n{prefix}2\n\n")), "{format}: {piped:?}");
+    }
+}
+
+#[test]
+fn a_line_break_in_an_argument_begins_no_line_of_a_usage_error() {
+    for line in [
+        "a\nforged",
+        "status a.db b\nforged",
+        "status a.db --a\nforged",
+        "status a.db -w a\nforged",
+        "keys a.db --rev=1\nforged",
+        "keys a.db --at 1\nforged",
+        "status a.db AGE-SECRET-KEY-1sesame00\nsesame",
+    ] {
+        let ran = etcdsnap_command().args(line.split(' ')).output().unwrap();
+        let said = String::from_utf8(ran.stderr).unwrap();
+        assert_eq!(ran.status.code(), Some(2), "{line:?}");
+        assert!(!said.contains("\nforged") && !said.contains("sesame"), "{said}");
+        assert_eq!(said.contains(r"\nforged"), line.contains("forged"), "{said}");
+    }
+}

@@ -59,7 +59,7 @@ pub fn jsonpath(bytes: &[u8]) {
     let (argument, object) = text.split_once('\n').unwrap_or((text, "{}"));
     let Ok(object) = serde_json::from_str(object) else { return };
     let _written =
-        Template::parse(argument).map(|template| template.write(&object, &mut io::sink()));
+        Template::parse(argument).map(|template| template.write(&object, true, &mut io::sink()));
     let _labels = LabelSelector::parse(argument).map(|selector| selector.matches(&object));
     let _fields = FieldSelector::parse(argument).map(|selector| selector.matches(&object));
 }

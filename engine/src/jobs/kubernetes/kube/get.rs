@@ -66,6 +66,9 @@ pub struct GetOptions {
     pub show_labels: bool,
     /// Whether to omit the header line of tables.
     pub no_headers: bool,
+    /// Whether `name`, `jsonpath` and `custom-columns` escape the control characters in values.
+    /// Every line break in the text then belongs to the format, and none to the data.
+    pub escape_values: bool,
     /// The current time, from which the ages in tables are computed.
     pub now: Time,
     /// Whether to remove fields that `kubectl apply` would reject. Finished Jobs and Pods are then
@@ -92,6 +95,7 @@ impl GetOptions {
             output: String::new(),
             show_labels: false,
             no_headers: false,
+            escape_values: false,
             now,
             clean: false,
             past: false,
@@ -331,6 +335,7 @@ impl Query<'_> {
             has_namespace_column |= self.options.namespace.is_none() && request.resource.namespaced;
             let form = format.form(&served).single(is_single).with_namespace(has_namespace_column);
             let form = form.with_managed_fields(self.options.objects.managed_fields);
+            let form = form.with_escaped_values(self.options.escape_values);
             printer.begin(&form).map_err(view_error)?;
             if let Some(name) = request.name.as_ref().filter(|_| runs.is_empty()) {
                 missing.push(format!("{}/{name}", served.full_name()));

@@ -8,7 +8,7 @@ use super::{
     Error,
     jsonpath::{Budget, Path, format_value},
 };
-use crate::kubernetes::kube::Fields;
+use crate::{base::text::visible, kubernetes::kube::Fields};
 
 /// Columns that are defined by JSONPaths.
 #[derive(Clone, Debug)]
@@ -49,13 +49,14 @@ impl Columns {
 
     /// Formats the row of an object, with tabs between its cells. Several values in a cell are
     /// joined by commas.
-    pub(super) fn row(&self, object: &Value) -> Result<String, Error> {
+    pub(super) fn row(&self, object: &Value, escapes_values: bool) -> Result<String, Error> {
         let mut cells = Vec::with_capacity(self.paths.len());
         for path in &self.paths {
             let values = path.find(object, &mut Budget::default())?;
             let texts: Vec<String> = values.into_iter().map(go_text).collect();
             let cell = if texts.is_empty() { "<none>".to_owned() } else { texts.join(",") };
-            cells.push(cell.replace('\u{1b}', "^[").replace('\r', "\\r"));
+            let cell = cell.replace('\u{1b}', "^[").replace('\r', "\\r");
+            cells.push(if escapes_values { visible(cell.as_bytes()) } else { cell });
         }
         Ok(cells.join("\t"))
     }

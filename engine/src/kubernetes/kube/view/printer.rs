@@ -14,7 +14,7 @@ use super::{
     table::{Layout, Options, Rows},
     yaml::{self, Place},
 };
-use crate::kubernetes::kube::Fields;
+use crate::{base::text::visible, kubernetes::kube::Fields};
 
 /// An output format.
 #[derive(Clone, Debug)]
@@ -43,6 +43,7 @@ pub struct Form<'f> {
     format: &'f Format,
     is_single: bool,
     has_managed_fields: bool,
+    escapes_values: bool,
     /// The kind as it is printed before names, such as `deployment.apps`.
     kind: String,
     /// The formatter for rows, if the format is a table.
@@ -109,6 +110,7 @@ impl Format {
             format: self,
             is_single: false,
             has_managed_fields: false,
+            escapes_values: false,
             kind: resource.short_kind(),
             rows,
         }
@@ -126,6 +128,18 @@ impl Form<'_> {
     #[must_use]
     pub(crate) fn with_managed_fields(self, has_managed_fields: bool) -> Self {
         Self { has_managed_fields, ..self }
+    }
+
+    /// Sets whether names, custom columns and JSONPaths escape the control characters in values.
+    #[must_use]
+    pub(crate) fn with_escaped_values(self, escapes_values: bool) -> Self {
+        Self { escapes_values, ..self }
+    }
+
+    /// Formats the line of an object for [`Format::Name`].
+    fn name_line(&self, name: &str) -> String {
+        let line = format!("{}/{name}", self.kind);
+        (if self.escapes_values { visible(line.as_bytes()) } else { line }) + "\n"
     }
 
     fn hides_managed_fields(&self) -> bool {
@@ -187,8 +201,8 @@ impl Form<'_> {
                 events::restore_names(&mut object);
                 rows.object_row(&object)
             }
-            (Format::Columns(columns), _) => columns.row(&object)?,
-            (Format::Name, _) => format!("{}/{}\n", self.kind, object.text("metadata.name")),
+            (Format::Columns(columns), _) => columns.row(&object, self.escapes_values)?,
+            (Format::Name, _) => self.name_line(object.text("metadata.name")),
             (Format::Yaml, _) => yaml::write(object, self.place()),
             (Format::Json, _) => json::indented(&object),
             (Format::JsonLines, _) => json::compact(&object) + "\n",
@@ -232,7 +246,7 @@ impl Form<'_> {
     /// if the format has nothing to show.
     pub fn unreadable(&self, namespace: &str, name: &str, reason: &str) -> Option<Piece> {
         let text = match (self.format, &self.rows) {
-            (Format::Name, _) => format!("{}/{name}\n", self.kind),
+            (Format::Name, _) => self.name_line(name),
             (_, rows) => rows.as_ref()?.unreadable_row(namespace, name, reason),
         };
         Some(self.text_piece(text))
@@ -246,6 +260,7 @@ pub struct Printer<'f, W> {
     out: W,
     format: &'f Format,
     is_single: bool,
+    escapes_values: bool,
     /// The number of objects so far.
     count: u64,
     /// The header line, until the first row is written.
@@ -266,7 +281,17 @@ impl<'f, W: Write> Printer<'f, W> {
             _ => None,
         };
         let (table, kept_objects) = (Layout::default(), Vec::new());
-        Self { out, format, is_single, count: 0, header, table, has_table: false, kept_objects }
+        Self {
+            out,
+            format,
+            is_single,
+            escapes_values: false,
+            count: 0,
+            header,
+            table,
+            has_table: false,
+            kept_objects,
+        }
     }
 
     /// Starts the objects of another resource.
@@ -274,6 +299,7 @@ impl<'f, W: Write> Printer<'f, W> {
     /// # Errors
     /// If the output cannot be written.
     pub fn begin(&mut self, form: &Form<'_>) -> Result<(), Error> {
+        self.escapes_values = form.escapes_values;
         if let Some(rows) = &form.rows {
             self.end_table()?;
             self.header = rows.header();
@@ -342,7 +368,9 @@ impl<'f, W: Write> Printer<'f, W> {
                     true => items.into_iter().next(),
                     false => Some(list_of(items)),
                 };
-                object.iter().try_for_each(|object| template.write(object, &mut self.out))?;
+                if let Some(object) = object {
+                    template.write(&object, self.escapes_values, &mut self.out)?;
+                }
             }
             Format::Yaml | Format::Json | Format::JsonLines | Format::Name => {}
         }

@@ -8,10 +8,10 @@ use super::{
     super::{Error, json, number},
     eval::Budget,
     needs::Needs,
-    parse::{Path, syntax_error},
+    parse::{Path, Step, syntax_error},
     quoted::find_unquoted,
 };
-use crate::kubernetes::kube::Fields;
+use crate::{base::text::visible, kubernetes::kube::Fields};
 
 /// Maximum nesting of ranges.
 const MAX_RANGE_DEPTH: usize = 32;
@@ -78,12 +78,18 @@ impl Template {
         Ok(Self { parts })
     }
 
-    /// Applies the template to `object` and writes the result.
+    /// Applies the template to `object` and writes the result. With `escapes_values`, control
+    /// characters are escaped unless they come from the template itself.
     ///
     /// # Errors
     /// If the template cannot be applied to the object, or `out` cannot be written.
-    pub fn write(&self, object: &Value, out: &mut dyn Write) -> Result<(), Error> {
-        write_parts(&self.parts, object, &mut Budget::default(), out)
+    pub fn write(
+        &self,
+        object: &Value,
+        escapes_values: bool,
+        out: &mut dyn Write,
+    ) -> Result<(), Error> {
+        write_parts(&self.parts, object, escapes_values, &mut Budget::default(), out)
     }
 
     /// Returns the fields that the template looks at or prints.
@@ -127,6 +133,7 @@ fn strip_keyword<'a>(action: &'a str, keyword: &str) -> Option<&'a str> {
 fn write_parts(
     parts: &[Part],
     object: &Value,
+    escapes_values: bool,
     budget: &mut Budget,
     out: &mut dyn Write,
 ) -> Result<(), Error> {
@@ -134,17 +141,22 @@ fn write_parts(
         match part {
             Part::Text(text) => out.write_all(text.as_bytes())?,
             Part::Values(path) => {
+                let is_literal = matches!(path.steps.last(), Some(Step::Literal(_)));
                 let values = path.find(object, budget)?;
                 for (index, value) in values.into_iter().enumerate() {
                     if index > 0 {
                         out.write_all(b" ")?;
                     }
-                    out.write_all(format_value(value).as_bytes())?;
+                    let mut text = format_value(value);
+                    if escapes_values && !is_literal {
+                        text = visible(text.as_bytes());
+                    }
+                    out.write_all(text.as_bytes())?;
                 }
             }
             Part::Each(path, inner) => {
                 for value in path.find(object, budget)? {
-                    write_parts(inner, value, budget, out)?;
+                    write_parts(inner, value, escapes_values, budget, out)?;
                 }
             }
         }
