@@ -29,13 +29,21 @@ pub(in super::super) fn misplaced_secret(line: &Line<'_>) -> Option<String> {
     }
 
     let word = operand_after(line, "--passphrase")?;
-    let is_path = word == "-" || word.contains(['/', '.']) || Path::new(word).exists();
-    (!is_path).then(|| {
+    (!is_clearly_path(word)).then(|| {
         format!(
             "{}. If the next argument is a path, put it before the flag",
             secrets::TAKES_NO_VALUE
         )
     })
+}
+
+/// Whether `word` cannot reasonably be a passphrase, which may well contain a dot or a slash.
+fn is_clearly_path(word: &str) -> bool {
+    let path = Path::new(word);
+    let is_url = word.contains("://");
+    let is_backup_name = [".age", ".db", ".zst"].iter().any(|ending| word.ends_with(ending));
+    let is_in_directory = path.parent().is_some_and(|dir| dir != Path::new("/") && dir.is_dir());
+    word == "-" || is_url || is_backup_name || is_in_directory || path.exists()
 }
 
 fn takes_path(argument: &Arg) -> bool {

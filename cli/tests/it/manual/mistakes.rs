@@ -246,7 +246,15 @@ fn a_secret_that_could_be_a_path_is_refused() {
         ("verify snapshot.db AGE-SECRET-KEY-PQ-1sesame00", "--identity"),
         ("convert snapshot.db AGE-SECRET-KEY-PQ-1sesame00", "--identity"),
         ("convert snapshot.db AGE-PLUGIN-PQ-1sesame00", "--identity"),
+        ("convert snapshot.db age-secret-key-pq-1sesame00", "--identity"),
+        ("convert snapshot.db Age-Plugin-YubiKey-1sesame00", "--identity"),
         ("save snapshot.db --passphrase sesame", "takes no value"),
+        ("save snapshot.db --passphrase open.sesame", "takes no value"),
+        ("save snapshot.db --passphrase open/sesame", "takes no value"),
+        ("save snapshot.db --passphrase sesame/", "takes no value"),
+        ("save snapshot.db --passphrase open.sesame out.age", "takes no value"),
+        ("save --endpoints 127.0.0.1:1 --passphrase open.sesame out.age", "takes no value"),
+        ("convert --passphrase /sesame out.age", "takes no value"),
         ("convert --passphrase sesame out.age", "takes no value"),
     ] {
         let said = refusal(dir.path(), line);
@@ -255,6 +263,21 @@ fn a_secret_that_could_be_a_path_is_refused() {
     assert_eq!(state(dir.path()), before);
     let search = "find snapshot.db --prefix /registry/pods/ AGE-SECRET-KEY-1sesame00";
     assert_eq!(run(dir.path(), search).0, Some(1));
+}
+
+#[test]
+fn the_name_of_a_backup_may_follow_the_flag_for_a_passphrase() {
+    let dir = unpack("clean-36");
+    for words in [
+        "snapshot.db --passphrase out.age",
+        "snapshot.db --passphrase ./out",
+        "--passphrase snapshot.db out",
+    ] {
+        let mut command = etcdsnap_command();
+        command.args(["save", "--dry-run"]).args(words.split(' ')).current_dir(&dir);
+        let ran = command.env("ETCDSNAP_PASSPHRASE", "sesame").output().unwrap();
+        assert!(ran.status.success(), "{words}: {ran:?}");
+    }
 }
 
 #[test]
