@@ -41,6 +41,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("backups::wrong_keys_tampering_and_damage_are_told_apart", needs(), told_apart);
     let with_new_age = needs().and_tools(&NEW_AGE);
     suite.add("backups::the_keys_of_age_1_4_work_but_do_not_mix", with_new_age, post_quantum_keys);
+    suite.add("backups::hardware_keys_are_recipients", needs().and_tools(&NEW_AGE), tagged_keys);
     suite.add("backups::a_full_disk_leaves_the_old_backup", needs(), full_disk);
     suite.add("backups::metrics_with_labels_have_their_own_series", needs(), labelled);
 }
@@ -122,6 +123,30 @@ fn post_quantum_keys(dir: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Both keys have the generator of P-256 as their point, and the post-quantum one has zeros for ML-KEM.
+fn tagged_keys(dir: &Path) -> Result<()> {
+    let mut desk = with_snapshot(dir)?;
+    let classic = "age1tag1qd43050juykyy3lchnnw2caygre8wqmasyk7kvaq7jsnj3wcnrpfvt5hxye";
+    let point = "ydvtaruhp93py079uumjk8fzq7fmsxlvp9h4n8g855yu5tkycc2tylc6zutlp5lum3mn7kjnup70pv27wxdtkkv27em9mvsrgx7l4rag8q3agq";
+    desk.variables.push(("TAG", classic.to_owned()));
+    desk.variables.push(("TAGPQ", format!("age1tagpq1{}{point}", "q".repeat(1895))));
+    for (variable, name) in ["AGE", "KEYGEN"].into_iter().zip(NEW_AGE) {
+        desk.variables.push((variable, peers::tool(name)?.display().to_string()));
+    }
+    desk.ok("$KEYGEN -o new; $KEYGEN -y new > new.pub")?;
+
+    for (key, other, identity) in [("$TAG", "public", "key"), ("$TAGPQ", "new.pub", "new")] {
+        desk.ok(&format!(
+            "etcdsnap save s.db {identity}.age --encrypt {key} --encrypt {other}
+            $AGE -d -i {identity} {identity}.age | zstd -d | cmp - s.db
+            $AGE -r {key} s.db > their.age; stanza=$(sed -n 2p their.age | cut -d ' ' -f 2)
+            grep -aq \"^-> $stanza \" {identity}.age"
+        ))?;
+    }
+    desk.expect("etcdsnap save s.db out --encrypt $TAG --encrypt $TAGPQ", 2, &["only one kind"])
+        .map(drop)
+}
+
 fn every_form(dir: &Path) -> Result<()> {
     let mut desk = with_snapshot(dir)?;
     desk.ok("etcdsnap save s.db ours.zst; etcdsnap save s.db ours.age --encrypt public
@@ -133,7 +158,7 @@ fn every_form(dir: &Path) -> Result<()> {
         e keys $F /registry/c --limit 3 -w json; e keys $F --count-only; e keys $F --rev 700 -w table
         e keys $F --at 2100-01-01T00:00:00Z; e kube get $F deployments -A -o yaml; e diff $F s.db
         rm -rf r; mkdir r; { e verify $F; e doctor $F; e info $F; e top $F --no-mmap; e report $F -o report.html
-          e restore $F --data-dir r/data; e compact $F r/c; e redact $F r/r; e salvage $F --output r/s.db; } > said
+          e restore $F --data-dir r/data; e compact $F r/c; e redact $F r/r --seed a; e salvage $F --output r/s.db; } > said
         sha256sum r/data/member/snap/db r/c r/r r/s.db";
     let wanted = desk.ok(&format!("F=s.db INPUT=s.db; {commands}"))?;
     // These have every layer of the others.

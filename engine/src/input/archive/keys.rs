@@ -147,7 +147,7 @@ impl fmt::Debug for Recipients {
 }
 
 impl Recipients {
-    /// Parses public keys such as `age1…`; with the feature `ssh`, also `ssh-ed25519 …` and
+    /// Parses public keys such as `age1…` and `age1tag1…`; with the feature `ssh`, also `ssh-ed25519 …` and
     /// `ssh-rsa …`. Any other word is the path of a file with one public key on each line.
     ///
     /// # Errors
@@ -156,7 +156,7 @@ impl Recipients {
     pub fn parse(words: &[String]) -> Result<Self, Error> {
         let recipient = |text: &str| Some((text.to_owned(), parse_public_key(text)?));
         let is_post_quantum =
-            |(text, _): &(String, Recipient)| text.parse::<age::pq::Recipient>().is_ok();
+            |(text, _): &(String, Recipient)| parse_post_quantum_key(text).is_some();
         let (mut keys, mut post_quantum_sources) = (Vec::new(), Vec::new());
         for (number, word) in (1..).zip(words) {
             let (source, new_keys) = match recipient(edited::trimmed(word)) {
@@ -179,8 +179,8 @@ impl Recipients {
 
         if !post_quantum_sources.is_empty() && !keys.iter().all(is_post_quantum) {
             return Err(Error::Key(format!(
-                "age cannot encrypt a file for both post-quantum keys (age1pq1…) and other keys. \
-                 The post-quantum keys come from {}. Pass keys of only one kind",
+                "age cannot encrypt a file for both post-quantum keys (age1pq1… or age1tagpq1…) and \
+                 other keys. The post-quantum keys come from {}. Pass keys of only one kind",
                 joined_with_and(&post_quantum_sources)
             )));
         }
@@ -261,16 +261,26 @@ impl age::Recipient for Labelled<'_> {
     }
 }
 
-#[expect(deprecated, reason = "`age-keygen` creates X25519 keys before version 1.4")]
+#[expect(deprecated, reason = "hardware keys and older releases of age are not post-quantum")]
 fn parse_public_key(word: &str) -> Option<Recipient> {
     #[cfg(feature = "ssh")]
     if let Ok(key) = word.parse::<age::ssh::Recipient>() {
         return Some(Arc::new(key));
     }
-    if let Ok(key) = word.parse::<age::pq::Recipient>() {
+    if let Ok(key) = word.parse::<age::tag::Recipient>() {
         return Some(Arc::new(key));
     }
-    Some(Arc::new(word.parse::<age::x25519::Recipient>().ok()?))
+    if let Ok(key) = word.parse::<age::x25519::Recipient>() {
+        return Some(Arc::new(key));
+    }
+    parse_post_quantum_key(word)
+}
+
+fn parse_post_quantum_key(word: &str) -> Option<Recipient> {
+    if let Ok(key) = word.parse::<age::tagpq::Recipient>() {
+        return Some(Arc::new(key));
+    }
+    Some(Arc::new(word.parse::<age::pq::Recipient>().ok()?))
 }
 
 /// Parses a file with one key on each line. The error names a line by its number, because its text
