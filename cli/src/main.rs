@@ -21,6 +21,8 @@ mod passphrase;
 mod request;
 #[cfg(feature = "serve")]
 mod serve;
+#[cfg(feature = "grpc")]
+mod sockets;
 #[cfg(feature = "stores")]
 mod stores;
 mod suggest;
@@ -49,7 +51,7 @@ fn main() -> ExitCode {
         raise_open_file_limit();
         let arguments = match args::parse(wrapped_help) {
             Ok(arguments) => arguments,
-            Err(error) => return exit::usage(&error),
+            Err(error) => return exit::usage(error),
         };
         let (threads, quiet) = (arguments.global.threads, arguments.global.quiet);
         let pool = match thread_pool(threads) {

@@ -2,10 +2,11 @@
 
 use std::{fs, net::SocketAddr, time::Instant};
 
-use procfs::net::{TcpNetEntry, TcpState, tcp, tcp6};
+use procfs::net::{TcpNetEntry, TcpState};
 use tokio::sync::Mutex;
 
 use super::call::blocking;
+use crate::sockets::tcp_sockets;
 
 const ROOT: u32 = 0;
 /// The user ID that the kernel shows by default for a user whom this user namespace does not map.
@@ -55,16 +56,11 @@ async fn current_owner(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     // An earlier table may show another user's socket with the same address.
     if *read_at <= asked_at {
         let began = Instant::now();
-        *table = blocking(all_sockets).await.ok()?;
+        // A client's IPv6 socket can connect to an IPv4 address.
+        *table = blocking(tcp_sockets).await.ok()?;
         *read_at = Some(began);
     }
     owner(table, peer, local)
-}
-
-/// Reads the TCP sockets of IPv4 and IPv6, and skips a table that cannot be read.
-fn all_sockets() -> Vec<TcpNetEntry> {
-    // A client's IPv6 socket can connect to an IPv4 address.
-    [tcp(), tcp6()].into_iter().flatten().flatten().collect()
 }
 
 /// Returns the user ID of the open socket that connects `peer` to `local`. Returns `None` if there

@@ -7,11 +7,13 @@ use std::{
 };
 
 use etcdsnap_engine::{ids::ClusterId, internal::url::HostPort};
-use procfs::net::{tcp, tcp6};
 
-use crate::node::{
-    Host,
-    observation::{MemberStatus, have_common_url, host_of},
+use crate::{
+    node::{
+        Host,
+        observation::{MemberStatus, have_common_url, host_of},
+    },
+    sockets::tcp_sockets,
 };
 
 /// Returns whether `caller` is in `own_cluster` or lists this node, because a machine that only
@@ -44,8 +46,8 @@ pub(super) fn callers(host: &Host<'_>, log: &str) -> Vec<String> {
     let ports = Vec::from_iter(
         host.node.peer_urls.iter().filter_map(|url| HostPort::split(url)?.port_number()),
     );
-    let sockets = [tcp(), tcp6()].into_iter().flatten().flatten();
-    let connected_hosts = sockets
+    let connected_hosts = tcp_sockets()
+        .into_iter()
         .filter_map(|socket| caller(socket.local_address, socket.remote_address, &ports))
         .map(|address| match address {
             IpAddr::V4(address) => address.to_string(),

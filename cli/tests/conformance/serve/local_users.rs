@@ -27,6 +27,12 @@ pub fn trials(suite: &mut Suite) {
     suite.add("local_users::serve_admits_only_its_owner_and_root", two_users, owners);
     let two_families = needs().and_abilities(&[Ability::OtherUsers, Ability::Ipv6]);
     suite.add("local_users::serve_finds_the_owner_with_ipv6", two_families, ipv6);
+    let own_proc = needs().and_abilities(&[Ability::OtherUsers, Ability::Mounting]);
+    suite.add(
+        "local_users::serve_and_save_work_with_only_processes_in_proc",
+        own_proc,
+        proc_subset,
+    );
     let api_server = needs().and_fixtures().and_kube().and_tools(&["curl"]);
     suite.add("local_users::kube_up_has_no_port_without_a_token", api_server, kube_up);
     suite.add("local_users::bench_opens_no_port", needs().and_tools(&["curl"]), bench);
@@ -84,6 +90,21 @@ fn ipv6(dir: &Path) -> Result<()> {
         desk.expect(&etcdctl(54322, &url, "get db"), 1, &["belongs to user ID 54322"])?;
     }
     Ok(())
+}
+
+/// This is what systemd does for `ProcSubset=pid`.
+fn proc_subset(dir: &Path) -> Result<()> {
+    let desk = backup(dir)?;
+    let launcher = r#"unshare --mount --propagation private sh -c 'mount -t proc -o subset=pid proc /proc && exec "$@"' -"#;
+    let serving = serve(&desk, launcher, "backup.db --listen 127.0.0.1:0")?;
+    desk.expect(&etcdctl(0, &serving.url, "get db"), 0, &[SECRET])?;
+    desk.expect(&etcdctl(54322, &serving.url, "get db"), 1, &["belongs to user ID 54322"])?;
+
+    // The plaintext of a small backup stays in memory, although `/proc/meminfo` is missing.
+    let (program, url) = (ours::command(), &serving.url);
+    let save = format!("save --endpoints {url} out.age --passphrase --no-plaintext-temp");
+    desk.ok(&format!("ETCDSNAP_PASSPHRASE=a {launcher} {:?} {save}", program.get_program()))
+        .map(drop)
 }
 
 /// Defines a shell function that prints the TCP sockets of a process.

@@ -41,6 +41,14 @@ pub fn free_memory() -> Option<u64> {
     lowest_limit(&|path| fs::read_to_string(path).ok(), true)
 }
 
+/// Returns the memory that not even the page cache uses. This needs no `/proc/meminfo`, which
+/// systemd's `ProcSubset=pid` hides.
+pub fn unused_memory() -> Option<u64> {
+    let system = rustix::system::sysinfo();
+    let units = usize::try_from(system.freeram).ok()? as u64;
+    units.checked_mul(system.mem_unit.into())
+}
+
 /// How much more memory the control groups of this process allow, or `None` if they set no limit.
 pub fn free_in_cgroup() -> Option<u64> {
     lowest_cgroup_limit(&|path| fs::read_to_string(path).ok(), true)

@@ -22,6 +22,6 @@ pub(crate) use attributes::{set_attribute, short_attribute};
 pub use calls::*;
 pub use fault::{FlattenedError, SystemFault};
 #[cfg(target_os = "linux")]
-pub use memory::{cache_bytes, free_in_cgroup, free_memory};
+pub use memory::{cache_bytes, free_in_cgroup, free_memory, unused_memory};
 #[cfg(windows)]
 pub use windows::*;

@@ -68,6 +68,10 @@ pub fn free_memory() -> Option<u64> {
     None
 }
 
+pub fn unused_memory() -> Option<u64> {
+    None
+}
+
 pub fn unnamed_file(_: &Path) -> io::Result<File> {
     Err(unsupported())
 }

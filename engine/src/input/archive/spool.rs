@@ -82,7 +82,7 @@ impl Spool {
             return Ok(());
         }
         let wanted = bytes.saturating_add(GROWTH_BYTES);
-        if fits(wanted, self.file.metadata()?.len(), os::free_memory()) {
+        if fits(wanted, self.file.metadata()?.len(), known_free_memory()) {
             *reserved = wanted;
             return Ok(());
         }
@@ -168,7 +168,12 @@ impl Seek for Spool {
 pub(crate) fn has_spare_room(file: &File, wanted: u64, current: u64) -> bool {
     os::file_size_limit().is_none_or(|limit| wanted <= limit)
         && os::free_bytes_for(file).is_none_or(|free| fits(wanted, current, Some(free)))
-        && (!os::is_in_memory(file) || fits(wanted, current, os::free_memory()))
+        && (!os::is_in_memory(file) || fits(wanted, current, known_free_memory()))
+}
+
+/// Returns how many bytes of memory are certain to be free.
+fn known_free_memory() -> Option<u64> {
+    os::free_memory().or_else(os::unused_memory)
 }
 
 /// Whether a file of `current` bytes may grow to `wanted` with this much `free` space. A quarter of
