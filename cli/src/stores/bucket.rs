@@ -115,7 +115,7 @@ impl Bucket {
 
     /// Converts an error of the library into an I/O error that names the root cause, with advice
     /// where there is some.
-    fn explain_error(&self, error: &object_store::Error) -> io::Error {
+    pub fn explain_error(&self, error: &object_store::Error) -> io::Error {
         let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
         if let Some(refusal) = causes().find_map(|cause| cause.downcast_ref::<Refusal>()) {
             return io::Error::new(refusal.kind(), refusal.clone());

@@ -30,4 +30,6 @@ pub fn builder() -> GoogleCloudStorageBuilder {
         .fold(GoogleCloudStorageBuilder::new(), |builder, (setting, value)| {
             builder.with_config(setting, value)
         })
+        // The library retries a single deletion, but not a part of a batch.
+        .with_disable_bulk_delete(true)
 }

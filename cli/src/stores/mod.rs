@@ -1,12 +1,13 @@
 //! Gives the engine access to S3, Google Cloud Storage and Azure.
 //!
-//! `aws`, `azure` and `google` read the settings, `bucket` sends requests and waits for them, and
-//! `upload` writes an object. `link` lies between the `object_store` crate ("the library") and the
-//! network, and adds what the library lacks. Start at `bucket`.
+//! `aws`, `azure` and `google` read the settings, `bucket` sends requests and waits for them,
+//! `upload` writes an object, and `deletion` removes objects. `link` lies between the
+//! `object_store` crate ("the library") and the network, and adds what the library lacks. Start at `bucket`.
 
 mod aws;
 mod azure;
 mod bucket;
+mod deletion;
 mod google;
 mod link;
 mod listing;
@@ -26,8 +27,7 @@ use etcdsnap_engine::{
     archive::{Stored, Stores, Upload},
     container::ReadAt,
 };
-use object_store::{GetOptions, ListResult, ObjectMeta, ObjectStoreExt as _, path::Path as Key};
-use tokio_stream::StreamExt as _;
+use object_store::{GetOptions, ListResult, ObjectMeta, path::Path as Key};
 
 use self::{bucket::Bucket, upload::ObjectWriter};
 
@@ -125,7 +125,7 @@ impl Stores for Buckets {
     }
 
     fn delete(&self, url: &Path) -> io::Result<()> {
-        self.resolve(url).and_then(|(bucket, key)| bucket.wait(bucket.store.delete(&key)))
+        self.resolve(url).and_then(|(bucket, key)| deletion::delete(&bucket, vec![key]))
     }
 
     fn delete_many(&self, urls: &[PathBuf]) -> io::Result<()> {
@@ -133,8 +133,7 @@ impl Stores for Buckets {
         let bucket = self.resolve(first)?.0;
         let keys =
             urls.iter().map(|url| Ok(self.resolve(url)?.1)).collect::<io::Result<Vec<_>>>()?;
-        let deleted = bucket.store.delete_stream(Box::pin(tokio_stream::iter(keys).map(Ok)));
-        bucket.wait(deleted.collect::<Result<Vec<_>, _>>()).map(drop)
+        deletion::delete(&bucket, keys)
     }
 }
 
