@@ -71,6 +71,18 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// The member does not accept the user, or wants one with more rights.
+#[derive(Debug)]
+pub struct Unauthorized(String);
+
+impl fmt::Display for Unauthorized {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unauthorized {}
+
 /// Why a member refuses a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
@@ -400,9 +412,12 @@ fn snapshot_error(status: &Status) -> anyhow::Error {
 pub fn status_error(status: &Status, required_user: &str) -> anyhow::Error {
     let message = status.message();
     if Denial::of(message) == Some(Denial::NeedsUser) {
-        return anyhow!("{message}; {required_user}: pass one with --user");
+        return Unauthorized(format!("{message}; {required_user}: pass one with --user")).into();
     }
     match status.code() {
+        _ if message.ends_with("invalid user ID or password") => {
+            Unauthorized(message.to_owned()).into()
+        }
         // Any change to users or roles invalidates a token.
         _ if message.contains("revision") && message.ends_with("is old") => transient_error(status),
         _ if message.ends_with("invalid auth token") || status.source().is_some() => {

@@ -25,7 +25,9 @@ use prost::Message;
 use tokio::{runtime::Runtime, time::sleep};
 
 use super::{
-    client::{ANSWER_TIMEOUT, Client, Failure, SLOW_ANSWER_TIMEOUT, STATUS, status_error},
+    client::{
+        ANSWER_TIMEOUT, Client, Failure, SLOW_ANSWER_TIMEOUT, STATUS, Unauthorized, status_error,
+    },
     endpoint::Endpoint,
     settings::Settings,
 };
@@ -85,7 +87,13 @@ impl<'s> Session<'s> {
         });
         result.map_err(|error| {
             let fault = SystemFault::of(error.as_ref());
-            io::Error::other(FlattenedError::new(format!("{error:#}"), fault))
+            // Without TLS, a closed connection may also mean that the member is restarting.
+            let is_certificate_refused = self.endpoints.iter().all(|endpoint| endpoint.has_tls)
+                && matches!(error.downcast_ref(), Some(Failure::Certificates(..)));
+            let is_denied = is_certificate_refused || error.is::<Unauthorized>();
+            let kind =
+                if is_denied { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other };
+            io::Error::new(kind, FlattenedError::new(format!("{error:#}"), fault))
         })
     }
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::{Cause, Error, fault::causes};
-use crate::{base::os::SystemFault, keyspace::mvcc, serve};
+use crate::{base::os::SystemFault, input::archive, keyspace::mvcc, serve};
 
 impl Error {
     /// Returns whether a file, a directory or an object does not exist. An absent key is not an
@@ -61,6 +61,17 @@ impl Error {
     /// ```
     pub fn is_out_of_memory(&self) -> bool {
         SystemFault::of(self) == Some(SystemFault::OutOfMemory)
+    }
+
+    /// Returns whether the same attempt keeps failing until somebody changes a permission, a mount
+    /// or a key. A full disk and a missing answer may pass by themselves.
+    pub(crate) fn is_permanent(&self) -> bool {
+        let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+        matches!(SystemFault::of(self), Some(SystemFault::PermissionDenied | SystemFault::ReadOnly))
+            || causes(self).any(|cause| {
+                cause.downcast_ref().is_some_and(is_denied)
+                    || matches!(cause.downcast_ref(), Some(archive::Error::Key(_)))
+            })
     }
 
     fn key_space_error(&self) -> Option<&mvcc::Error> {

@@ -10,14 +10,16 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use serde_json::json;
 
-use super::{Archiver, caught_up, now, put, serve, spans};
+use super::{Archiver, caught_up, eventually, now, put, serve, spans};
 use crate::faults::real_disks::Namespace;
 use crate::support::{
     gateway::{int, text},
     machine::Ability,
     meddler,
     peers::{Line, Needs},
+    server::free_url,
     store_servers::Store,
     suite::{Suite, is_long},
     tracer::{CHANGES, Fault, Tracer},
@@ -39,6 +41,8 @@ pub fn trials(suite: &mut Suite) {
     let with = |tools| Needs { stores: true, ..needs() }.and_tools(tools);
     suite.add("undo::azure_has_one_writer", with(&["azurite", "curl", "openssl"]), azure);
     let needs = with(&["moto_server", "curl"]);
+    suite.add("undo::an_archiver_that_is_denied_at_its_start_fails", needs.clone(), denied);
+    suite.add("undo::an_archiver_that_stores_nothing_is_not_healthy", needs.clone(), unproductive);
     suite.add("undo::a_failing_store_loses_no_moment_and_has_one_writer", needs, store);
 }
 
@@ -144,6 +148,90 @@ fn store(dir: &Path) -> Result<()> {
             == 15
     );
     Ok(())
+}
+
+/// Returns a desk whose store answers with `status` if a file is created and `is_refused` accepts
+/// the request line.
+fn refusing(
+    (store, desk): (&Store, &Desk),
+    status: u16,
+    is_refused: impl Fn(&str) -> bool + Send + Sync + 'static,
+) -> Result<Desk> {
+    let url = meddler::start(&store.url, move |request| {
+        match request.creates() && is_refused(&request.line) {
+            true => request.refuse(status, "Refused", ""),
+            false => request.pass(),
+        }
+    })?;
+    let variables = [desk.variables.clone(), vec![("AWS_ENDPOINT_URL", url)]].concat();
+    Ok(Desk { dir: desk.dir.clone(), variables })
+}
+
+fn denied(dir: &Path) -> Result<()> {
+    let (store, mut desk) = Store::s3("moto_server", dir, false)?;
+    let member = serve(Line::V36, &mut desk, &[])?;
+    let archive = "timeout 60 \"$PROGRAM\" archive data";
+    let no_pieces = refusing((&store, &desk), 403, |line| !line.contains("/writer-"))?;
+    no_pieces.expect(
+        &format!("{archive} s3://bucket/a $E"),
+        2,
+        &["storing the WAL failed", "403"],
+    )?;
+    let no_bases = refusing((&store, &desk), 403, |line| line.contains("/base-"))?;
+    no_bases.expect(
+        &format!("{archive} s3://bucket/b $E"),
+        2,
+        &["making a base snapshot failed"],
+    )?;
+    let read_only = refusing((&store, &desk), 403, |_| true)?;
+    let standby = format!("{archive} s3://bucket/c $E --standby");
+    read_only.expect(&standby, 2, &["taking the lock failed"])?;
+
+    // An archive that exists waits for a member that is down, but not for one that refuses the user.
+    let archiver = Archiver::start(&desk, "data a $E")?;
+    archiver.says("stored a base")?;
+    archiver.stop()?;
+    for (path, request) in [
+        ("auth/user/add", json!({"name": "root", "password": "right"})),
+        ("auth/role/add", json!({"name": "root"})),
+        ("auth/user/grant", json!({"user": "root", "role": "root"})),
+        ("auth/enable", json!({})),
+    ] {
+        member.gateway().call(path, &request)?;
+    }
+    for (user, why) in [("", "--user"), ("--user root:wrong", "invalid user ID or password")] {
+        desk.expect(&format!("{archive} a $E {user}"), 2, &["asking the member failed", why])?;
+    }
+    Ok(())
+}
+
+fn unproductive(dir: &Path) -> Result<()> {
+    let (store, mut desk) = Store::s3("moto_server", dir, false)?;
+    let _member = serve(Line::V36, &mut desk, &[])?;
+    let archiver = Archiver::start(&desk, "data s3://bucket/a $E")?;
+    archiver.says("stored a base")?;
+    archiver.stop()?;
+
+    let (is_failing, url) = (Arc::new(AtomicBool::new(true)), free_url()?);
+    let seen_failing = Arc::clone(&is_failing);
+    let failing = refusing((&store, &desk), 400, move |line| {
+        seen_failing.load(Relaxed) && !line.contains("/writer-")
+    })?;
+    let address = url.trim_start_matches("http://");
+    let archiver =
+        Archiver::start(&failing, &format!("data s3://bucket/a $E --listen-metrics {address}"))?;
+    let health_says = |words: &str| {
+        let curl = format!("curl -s --noproxy '*' -w '%{{http_code}}' {url}/health");
+        eventually(|| desk.expect(&curl, 0, &[words]).map(drop))
+    };
+    archiver.says("storing the WAL failed and will be retried")?;
+    health_says("has not stored anything")?;
+    ensure!(!archiver.said().contains("works again"), "{}", archiver.said());
+
+    is_failing.store(false, Relaxed);
+    archiver.says("storing the WAL works again")?;
+    health_says("writer\n200")?;
+    archiver.stop().map(drop)
 }
 
 fn full(dir: &Path) -> Result<()> {

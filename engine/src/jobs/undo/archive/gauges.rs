@@ -129,6 +129,9 @@ fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
         Role::Writer if shared.newest.is_none() => {
             Err("the continuous archive has no base snapshot yet")
         }
+        Role::Writer if !shared.turn.has_stored => {
+            Err("this archiver has not stored anything since it took the lock")
+        }
         Role::Writer if overdue > 2 * MAX_IDLE_PAUSE => {
             Err("the continuous archive lags behind the member")
         }

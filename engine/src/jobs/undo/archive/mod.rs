@@ -65,7 +65,8 @@ use crate::{
 };
 
 /// The running member. Several threads call it, and each call must have a timeout, because it
-/// cannot be cancelled.
+/// cannot be cancelled. An error has the kind [`io::ErrorKind::PermissionDenied`] if the member does
+/// not accept the credentials.
 pub trait Member: Sync {
     /// Calls `Maintenance.Status`.
     fn status(&self) -> io::Result<StatusResponse>;
@@ -134,7 +135,8 @@ impl Default for Options {
 /// If `path` is not the data dir of `member`, a new archive cannot begin, `dest` has another
 /// writer, cannot exclude one or belongs to another cluster, or the rest cannot be stored. Also if
 /// the member has been current for ten seconds with another WAL than the one at this path, as when
-/// a mount still shows a data dir that was replaced. Other failures are events.
+/// a mount still shows a data dir that was replaced, or if it is denied the access that its first
+/// piece or base needs. Other failures are events.
 pub fn archive(
     path: &Path,
     dest: &Path,

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use super::{
     Incident,
     clock::Now,
-    shared::{Archiver, REMINDER},
+    shared::{Archiver, REMINDER, Shared},
 };
 use crate::{
     error::Error,
@@ -82,7 +82,7 @@ impl Outbox {
 
 /// Tells the other threads what is stored.
 fn publish(archiver: &Archiver<'_>, parcel: Parcel) {
-    let turn = &mut archiver.shared().turn;
+    let Shared { turn, has_stored, .. } = &mut *archiver.shared();
     match parcel {
         Parcel::Fence => {}
         Parcel::Note(_, step, now) => {
@@ -94,6 +94,7 @@ fn publish(archiver: &Archiver<'_>, parcel: Parcel) {
                 turn.steps.clear();
             }
             (turn.stored, turn.complete_until) = (Some((run, piece.end)), complete_until);
+            (turn.has_stored, *has_stored) = (true, true);
             turn.entry_bytes += entry_bytes;
             turn.new_pieces = turn.new_pieces.saturating_add(1);
             if entry_bytes > 0

@@ -72,13 +72,25 @@ pub(super) struct Shared {
     /// Number of bases that were made because the archive's HashKV differed from the member's.
     pub mismatches: usize,
     pub clock_steps: usize,
-    /// Why the WAL is not the member's. The archiver then stops as if it was asked to, and fails
-    /// with this.
-    pub stale: Option<Error>,
+    /// Whether the member has ever confirmed that it is current.
+    pub has_reached_member: bool,
+    /// Whether this archiver has ever stored a piece.
+    pub has_stored: bool,
+    /// Whether this archiver has ever stored a base, or found one in its run.
+    pub has_had_base: bool,
+    /// Why the archiver cannot go on. It then stops as if it was asked to, and fails with this.
+    pub fatal: Option<Error>,
     /// Whether the member has been asked for the last time, after the archiver began to stop.
     pub has_last_mark: bool,
     /// Whether all threads must end.
     pub has_ended: bool,
+}
+
+impl Shared {
+    /// Returns whether the archiver does its job: it stands by, or its writes succeed.
+    fn is_working(&self) -> bool {
+        self.role == Role::Standby || (self.turn.has_stored && !self.turn.is_store_failing)
+    }
 }
 
 /// The state that is only valid while this archiver holds the lock.
@@ -99,6 +111,8 @@ pub(super) struct Turn {
     pub noted_clock: Option<Now>,
     /// Since when the WAL cannot be followed.
     pub unfollowed_since: Option<Duration>,
+    /// Whether this turn has stored a piece.
+    pub has_stored: bool,
     /// Whether the last attempt to store a piece or a note has failed.
     pub is_store_failing: bool,
     /// The length of the entries since the last base.
@@ -132,7 +146,7 @@ impl Archiver<'_> {
     /// Returns whether the archiver is ending, on request or because of a failure.
     pub fn is_stopping(&self) -> bool {
         let (is_asked, shared) = (self.progress.interrupted(), self.shared());
-        is_asked || shared.has_ended || shared.stale.is_some()
+        is_asked || shared.has_ended || shared.fatal.is_some()
     }
 
     /// Runs `work`. If it panics, the other threads are told to end too.
@@ -189,33 +203,47 @@ impl Progress for Archiver<'_> {
 /// Reports when some repeated work begins to fail, and when it succeeds again.
 pub(super) struct FailureReporter {
     work: &'static str,
+    /// Returns whether a permanent error is retried like any other.
+    may_outlast: fn(&Shared) -> bool,
     /// When a failure was last reported; `None` if the work has succeeded since.
     reported_at: Option<Duration>,
 }
 
 impl FailureReporter {
+    /// For work whose failures are always retried.
     pub fn new(work: &'static str) -> Self {
-        Self { work, reported_at: None }
+        Self::essential(work, |_| true)
+    }
+
+    /// For work without which nothing can be restored. Until it `has_succeeded`, a permanent error
+    /// means that the setup is wrong, and ends the archiver. Later, the archiver waits for a repair.
+    pub fn essential(work: &'static str, has_succeeded: fn(&Shared) -> bool) -> Self {
+        Self { work, may_outlast: has_succeeded, reported_at: None }
     }
 
     /// Returns the value of `result`. A failure is reported at most once per [`REMINDER`], and not
-    /// at all once the archiver or its turn is ending.
+    /// at all once the archiver or its turn is ending. A success is only reported while the
+    /// archiver as a whole works, because a step can succeed without storing anything.
     pub fn check<T>(&mut self, archiver: &Archiver<'_>, result: Result<T, Error>) -> Option<T> {
-        match &result {
-            Ok(_) if self.reported_at.take().is_some() => {
-                archiver.note(&format!("{} works again", self.work))
+        let error = match result {
+            Ok(value) => {
+                if self.reported_at.take_if(|_| archiver.shared().is_working()).is_some() {
+                    archiver.note(&format!("{} works again", self.work));
+                }
+                return Some(value);
             }
-            Err(error)
-                if !archiver.interrupted()
-                    && self
-                        .reported_at
-                        .is_none_or(|reported_at| archiver.now().since(reported_at) > REMINDER) =>
-            {
-                self.reported_at = Some(archiver.now().running);
-                (archiver.tell)(Event::Trouble(self.work, error));
-            }
-            _ => {}
+            Err(_) if archiver.interrupted() => return None,
+            Err(error) => error,
+        };
+
+        let now = archiver.now();
+        if error.is_permanent() && !(self.may_outlast)(&archiver.shared()) {
+            let error = error.with_message_prefix(format!("{} failed", self.work));
+            archiver.shared().fatal.get_or_insert(error);
+        } else if self.reported_at.is_none_or(|reported_at| now.since(reported_at) > REMINDER) {
+            self.reported_at = Some(now.running);
+            (archiver.tell)(Event::Trouble(self.work, &error));
         }
-        result.ok()
+        None
     }
 }

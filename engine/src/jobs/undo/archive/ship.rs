@@ -115,7 +115,7 @@ impl Shipper {
             sealed_at: began,
             busy_at: began,
             short_since: None,
-            read_failures: FailureReporter::new("following the WAL"),
+            read_failures: FailureReporter::essential("following the WAL", |it| it.has_stored),
             read_error: None,
         }
     }

@@ -47,7 +47,7 @@ pub(super) fn run(archiver: &Archiver<'_>, gauges: &Gauges<'_>) -> Result<(), Er
         let done = archiver.stop_on_panic(|| take_turns(archiver));
         let mut shared = archiver.shared();
         shared.has_ended = true;
-        shared.stale.take().map_or(done, Err)
+        shared.fatal.take().map_or(done, Err)
     })
 }
 
@@ -72,7 +72,7 @@ fn repeat(
 /// Asks the member regularly what it has applied, and once more after the archiver has begun to
 /// stop.
 fn poll_member(archiver: &Archiver<'_>) {
-    let mut failures = FailureReporter::new("asking the member");
+    let mut failures = FailureReporter::essential("asking the member", |it| it.has_reached_member);
     while !archiver.shared().has_ended {
         let (is_last, asked) = (archiver.is_stopping(), archiver.now().running);
         failures.check(archiver, watch::ask(archiver));
@@ -91,7 +91,7 @@ fn watch_for_stale_wal(archiver: &Archiver<'_>) {
     while !archiver.is_stopping() {
         match detector.step(archiver) {
             Ok(()) => thread::sleep(TICK),
-            Err(error) => archiver.shared().stale = Some(error),
+            Err(error) => archiver.shared().fatal = Some(error),
         }
     }
 }
@@ -145,7 +145,7 @@ fn run_turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
 /// Stores entries until the turn ends, and then the rest. If the archiver is stopping, it retries
 /// that for up to [`SHUTDOWN_TIMEOUT`].
 fn ship(archiver: &Archiver<'_>, mut shipper: Shipper) -> Result<(), Error> {
-    let mut failures = FailureReporter::new("storing the WAL");
+    let mut failures = FailureReporter::essential("storing the WAL", |it| it.has_stored);
     let is_stopped = || {
         let shared = archiver.shared();
         shared.has_last_mark || shared.has_ended
@@ -160,8 +160,9 @@ fn ship(archiver: &Archiver<'_>, mut shipper: Shipper) -> Result<(), Error> {
         match shipper.finish(archiver) {
             // The next writer finds the rest in its WAL.
             _ if !archiver.is_stopping() => return Ok(()),
-            Err(_)
-                if archiver.dest.lock.is_held()
+            Err(error)
+                if !error.is_permanent()
+                    && archiver.dest.lock.is_held()
                     && archiver.now().since(stopped) < SHUTDOWN_TIMEOUT =>
             {
                 thread::sleep(TICK)

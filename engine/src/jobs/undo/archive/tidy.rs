@@ -67,7 +67,9 @@ impl Tidier {
             newest: None,
             unsent: None,
             has_damage: false,
-            base_failures: FailureReporter::new("making a base snapshot"),
+            base_failures: FailureReporter::essential("making a base snapshot", |it| {
+                it.has_had_base
+            }),
             next_base_attempt: Duration::ZERO,
             retry_pause: FIRST_RETRY_PAUSE,
             tidy_failures: FailureReporter::new("cleaning up the continuous archive"),
@@ -144,7 +146,9 @@ impl Tidier {
     /// Remembers the newest base, and shares its time with the other threads.
     fn set_newest(&mut self, archiver: &Archiver<'_>, newest: NewestBase) {
         if let Some(base) = &newest.base {
-            archiver.shared().turn.newest_base = Some((newest.run.path.clone(), base.time));
+            let mut shared = archiver.shared();
+            shared.turn.newest_base = Some((newest.run.path.clone(), base.time));
+            shared.has_had_base = true;
         }
         self.newest = Some(newest);
     }

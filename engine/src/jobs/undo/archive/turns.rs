@@ -39,7 +39,7 @@ pub(super) struct Candidate {
 impl Candidate {
     pub fn new() -> Self {
         Self {
-            failures: FailureReporter::new("taking the lock"),
+            failures: FailureReporter::essential("taking the lock", |it| it.has_stored),
             next_look: Duration::ZERO,
             checked: None,
             compared: None,

@@ -105,6 +105,7 @@ pub(super) fn ask(archiver: &Archiver<'_>) -> Result<(), Error> {
     let mut shared = archiver.shared();
     shared.current = applied.filter(|_| proof.is_ok()).map(|applied| (asked.running, applied));
     shared.unconfirmed_since.take_if(|_| proof.is_ok());
+    shared.has_reached_member |= proof.is_ok();
     // An answer from before the turn may be behind the archive, which would look like a restore.
     if shared.role == Role::Writer
         && asked.running >= shared.turn.began
