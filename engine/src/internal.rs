@@ -106,7 +106,8 @@ pub mod url {
 
 pub mod writing {
     pub use crate::jobs::writing::{
-        OutputKind, file_target, require_outside_input, require_replaceable, sources, target,
+        OutputKind, file_target, publish, require_outside_input, require_replaceable, sources,
+        target,
     };
 }
 

@@ -7,7 +7,11 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
-    internal::{staging::Stage, synthetic::Workload},
+    internal::{
+        staging::Stage,
+        synthetic::Workload,
+        writing::{OutputKind, publish},
+    },
     progress::Progress,
     snapshot,
     staging::{Filesystem, Space},
@@ -79,7 +83,7 @@ impl Synthetic {
                 .and_then(|()| io::copy(&mut file, &mut stage.handle()))
                 .with_context(at)?;
         }
-        stage.commit()?;
+        publish(stage, OutputKind::Synthetic, progress)?;
         Ok(bytes)
     }
 }

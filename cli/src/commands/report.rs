@@ -10,7 +10,10 @@ use anyhow::{Context as _, Result, anyhow};
 use etcdsnap_engine::{
     Error,
     finding::counted,
-    internal::{staging::Stage, writing::OutputKind},
+    internal::{
+        staging::Stage,
+        writing::{OutputKind, publish},
+    },
     jobs::{
         Planned, Words,
         doctor::Task,
@@ -108,9 +111,7 @@ fn write_atomically(context: &Context, target: &Target, page: &[u8]) -> Result<(
     context.ui.step(Step::Write, stage.path());
     stage.handle().write_all(page).map_err(IoError::at("write", stage.path()))?;
     context.ui.step(Step::Sync, stage.path());
-    let stage = stage.finish()?;
-    context.ui.step(Step::Rename, target.given());
-    Ok(stage.commit()?)
+    Ok(publish(stage, OutputKind::Report, &context.ui)?)
 }
 
 /// Words the errors and commands in the page, based on the user's command line. It also prints the

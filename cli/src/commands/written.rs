@@ -39,11 +39,11 @@ impl Context {
         let Some(file) = output.file.as_ref().filter(|_| output.replaced) else { return };
         let verb = if output.dry_run { "would replace" } else { "replaced" };
         let given = output.path.display();
-        self.warn(&if *file == output.path {
-            format!("{verb}: {given}")
-        } else {
-            format!("{verb}: {given}, which is a link to {}", file.display())
-        });
+        if *file == output.path {
+            self.warn(&format!("{verb}: {given}"));
+        } else if output.linked_backup.is_none() {
+            self.warn(&format!("{verb}: {given}, which is a link to {}", file.display()));
+        }
         self.warn_if_backup_kept(output);
     }
 
@@ -51,8 +51,15 @@ impl Context {
     /// `--quiet`, so that flag only hides this if the reason is an earlier revision that the user
     /// chose.
     pub fn warn_if_backup_kept(&self, output: &Output) {
-        let Some(kept) = &output.kept_backup else { return };
         let verb = if output.dry_run { "would be" } else { "is" };
+        if let Some((link, backup)) = output.file.as_ref().zip(output.linked_backup.as_ref()) {
+            say(&output::escape(&format!(
+                "warning: the symbolic link {} {verb} replaced by a file, because it leads to a backup with another name. That backup, {}, {verb} left unchanged",
+                link.display(),
+                backup.display()
+            )));
+        }
+        let Some(kept) = &output.kept_backup else { return };
         let text = format!(
             "{}. The previous backup {verb} kept as {} until you remove it",
             kept.explanation,

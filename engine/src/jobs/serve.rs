@@ -164,16 +164,19 @@ pub fn save(
     let write = |out: &Path| {
         let target =
             file_target(&sources(path, &options.reading), out, OutputKind::Backup, progress)?;
-        let output = Output::new(&target, false);
+        let mut output = Output::new(&target, false);
         let (revision, staged) =
-            served.save(out, progress).map_err(|error| Error::new(error).at(out))?;
+            served.save(&target, progress).map_err(|error| Error::new(error).at(out))?;
         let standing =
             served.store().ok().and_then(|store| Standing::of_db(*store.db(), None).ok());
         let standing = standing.map(|before_writes| Standing { revision, ..before_writes });
-        let (saved, kept_backup) =
-            Replacement::new(standing, &options.reading)
-                .write(&output, progress, || Ok(staged.publish(progress)?))?;
-        let output = Output { kept_backup, ..output };
+        let (saved, stage) = staged.into_parts();
+        Replacement::new(standing, &options.reading).publish(
+            Some(stage),
+            &mut output,
+            progress,
+            || {},
+        )?;
         Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
     };
 

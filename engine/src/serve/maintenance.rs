@@ -2,13 +2,13 @@
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go`.
 
-use std::{io::Write, path::Path};
+use std::io::Write;
 
 use super::{Error, Served, served::WholeDb};
 use crate::{
     base::large_file::ReadBack,
     base::progress::{Progress, Silent},
-    base::staging::Staged,
+    base::staging::{Staged, Target},
     formats::bolt::{Bucket, map::PageMap},
     formats::pb::{
         etcdserverpb::AlarmType,
@@ -176,13 +176,13 @@ impl Served {
     /// returns its latest revision.
     pub(crate) fn save(
         &self,
-        out: &Path,
+        out: &Target,
         progress: &dyn Progress,
     ) -> Result<(i64, Staged<snapshot::Saved>), Error> {
         self.read_whole_db(|whole| {
             let db = whole.store.db();
-            let staged = snapshot::save_file(db, None, out, ReadBack::Ends, progress)?;
-            Ok((whole.header.revision, staged))
+            let staged = snapshot::copy_to_file(db, None, out, ReadBack::Ends, progress)?;
+            Ok((whole.header.revision, staged.map(|(saved, _)| saved)))
         })
     }
 }

@@ -48,6 +48,7 @@ mod readable;
 mod reader;
 mod redact;
 mod released_programs;
+mod replacing;
 mod replay;
 mod report;
 mod restored;

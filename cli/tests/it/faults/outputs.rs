@@ -217,6 +217,67 @@ fn a_link_is_followed_and_its_target_is_replaced() {
     assert_eq!(state(&data), before);
 }
 
+#[test]
+#[ignore = "slow: runs in the gate"]
+fn a_linked_backup_with_another_name_survives() {
+    let dir = unpack("clean-36");
+    let at = |name: &str| dir.path().join(name);
+    let (snapshot, data) = (at("snapshot.db"), at("data"));
+    let mut writers = writers(text(&snapshot));
+    writers.retain(|writer| !["redact", "report", "bench"].contains(&writer[0].as_str()));
+    writers.push(["convert", text(&snapshot)].map(str::to_owned).into());
+    writers.push(["recover", text(&data), "--output"].map(str::to_owned).into());
+    let (backup, monday) = (fs::read(&snapshot).unwrap(), at("b/monday.db"));
+    let inode = || kind(&monday).3;
+
+    // The links from `latest.db` on, and the one that is replaced.
+    let layouts: [(&[(&str, &str)], &str); 4] = [
+        (&[("b/latest.db", "monday.db")], "b/latest.db"),
+        (&[("b/latest.db", text(&monday))], "b/latest.db"),
+        (&[("b/latest.db", "daily.db"), ("b/daily.db", "../b/monday.db")], "b/latest.db"),
+        (
+            &[("b/latest.db", "disk/latest.db"), ("b/disk/latest.db", "../monday.db")],
+            "b/disk/latest.db",
+        ),
+    ];
+    for writer in &writers {
+        for (links, replaced) in layouts {
+            fs::create_dir_all(at("b/disk")).unwrap();
+            fs::write(&monday, &backup).unwrap();
+            links.iter().for_each(|(link, to)| symlink(to, at(link)).unwrap());
+            let before = inode();
+            let out = run(writer, &[text(&at("b/latest.db")), "--quiet"]);
+            let said = String::from_utf8_lossy(&out.stderr);
+            assert_eq!(out.status.code(), Some(0), "{writer:?}: {said}");
+            assert!(said.contains("monday.db, is left unchanged"), "{writer:?}: {said}");
+            assert!(inode() == before && fs::read(&monday).unwrap() == backup, "{writer:?}");
+            for (link, _) in links {
+                assert_eq!(at(link).is_symlink(), *link != replaced, "{writer:?} {link}");
+            }
+            fs::remove_dir_all(at("b")).unwrap();
+        }
+    }
+
+    fs::create_dir_all(at("b/disk")).unwrap();
+    fs::write(&monday, &backup).unwrap();
+    let save = |name: &str, more: &[&str]| {
+        json(&[&["save", text(&data), text(&at(name)), "-w", "json"], more].concat())
+    };
+    symlink("monday.db", at("b/latest.db")).unwrap();
+    let planned = save("b/latest.db", &["--dry-run"]);
+    assert_eq!(planned["linkedBackup"], text(&monday.canonicalize().unwrap()));
+    assert!(at("b/latest.db").is_symlink());
+    // A hard link is only another name of the file.
+    let before = inode();
+    fs::hard_link(&monday, at("b/hard.db")).unwrap();
+    save("b/hard.db", &[]);
+    assert!(inode() == before && fs::read(&monday).unwrap() == backup);
+    // A link that only redirects a name is followed.
+    symlink("../monday.db", at("b/disk/monday.db")).unwrap();
+    assert_eq!(save("b/disk/monday.db", &[])["linkedBackup"], Value::Null);
+    assert!(at("b/disk/monday.db").is_symlink() && inode() != before);
+}
+
 /// Whether the kernel follows such a link depends on the host's `protected_symlinks`.
 #[test]
 #[ignore = "needs root"]
@@ -263,6 +324,7 @@ fn another_users_link_in_a_world_writable_directory_is_followed_as_the_kernel_do
     }
     // A user's own link is followed there, as everywhere.
     symlink(at("victim.db"), at("shared/own.db")).unwrap();
+    fs::write(at("victim.db"), "old").unwrap();
     json(&["save", text(&snapshot), text(&at("shared/own.db")), "-w", "json"]);
     assert!(fs::metadata(at("victim.db")).unwrap().len() > 1000);
 }

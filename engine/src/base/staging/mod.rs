@@ -27,6 +27,7 @@ mod space;
 #[cfg(target_os = "linux")]
 mod stage;
 mod staged;
+mod stamp;
 #[cfg(target_os = "linux")]
 mod target;
 
@@ -44,4 +45,5 @@ use refusing::{self as follow, self as label, self as leftovers, self as stage, 
 pub use space::{Filesystem, Space, SpaceError};
 pub use stage::{Stage, is_mount_point, sync_directory};
 pub use staged::Staged;
+pub(crate) use stamp::{FileStamp, lock_directory};
 pub use target::{Target, check_parent};

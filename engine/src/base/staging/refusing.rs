@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{IoError, TargetError};
+use super::{FileStamp, IoError, TargetError};
 use crate::base::os;
 
 fn refused<T, E: From<IoError>>(path: &Path) -> Result<T, E> {
@@ -37,6 +37,10 @@ impl Target {
     }
 
     pub fn replaces(&self) -> bool {
+        match self.0 {}
+    }
+
+    pub(crate) fn stopping_at_link_to_other_name(self) -> Result<Self, TargetError> {
         match self.0 {}
     }
 
@@ -73,6 +77,10 @@ impl Stage {
         match self.0 {}
     }
 
+    pub(crate) fn target(&self) -> &Path {
+        match self.0 {}
+    }
+
     pub fn handle(&self) -> &File {
         match self.0 {}
     }
@@ -90,6 +98,10 @@ impl Stage {
     }
 
     pub fn commit(self) -> Result<(), TargetError> {
+        match self.0 {}
+    }
+
+    pub(crate) fn commit_over(self, _: Option<FileStamp>) -> Result<(), TargetError> {
         match self.0 {}
     }
 

@@ -13,8 +13,8 @@ use rustix::{
 };
 
 use super::{
-    IoError, Refusal, Target, TargetError, leftovers::lock_temporary, names::TEMP_INFIX, parent,
-    sync_and_close,
+    FileStamp, IoError, Refusal, Target, TargetError, leftovers::lock_temporary, names::TEMP_INFIX,
+    parent, sync_and_close,
 };
 use crate::base::os;
 
@@ -118,6 +118,11 @@ impl Stage {
         &self.temporary.path
     }
 
+    /// Returns the path that the output will have.
+    pub(crate) fn target(&self) -> &Path {
+        &self.target
+    }
+
     /// Returns the open file or directory. A file must be written and read only through this
     /// handle, and not opened by its path: on an SMB share, the lock excludes other descriptors.
     pub fn handle(&self) -> &File {
@@ -185,6 +190,17 @@ impl Stage {
             return Err(TargetError::Refused { path, reason });
         }
         Ok(stage.rename(|from, to| fs::rename(from, to))?)
+    }
+
+    /// Like [`Stage::commit`] for a file, but replaces nothing except the `examined` file or link,
+    /// whatever had the name at the start.
+    pub(crate) fn commit_over(self, examined: Option<FileStamp>) -> Result<(), TargetError> {
+        let stage = self.finish()?;
+        match FileStamp::of(&stage.target) {
+            None => Ok(stage.rename(rename_no_replace)?),
+            found if found == examined => Ok(stage.rename(|from, to| fs::rename(from, to))?),
+            Some(_) => Err(TargetError::Refused { path: stage.target, reason: Refusal::Changed }),
+        }
     }
 
     /// Like [`Stage::commit`], but fails if the target exists.
@@ -323,6 +339,22 @@ mod tests {
         stage.commit().unwrap();
         assert_eq!(fs::read(&target).unwrap(), b"whole");
         assert_eq!(fs::read(&path).unwrap(), b"half", "remains are named, never touched");
+    }
+
+    #[test]
+    fn only_the_examined_file_is_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("out.db");
+        fs::write(&target, "examined").unwrap();
+        let examined = FileStamp::of(&target);
+        fs::write(&target, "a later file").unwrap();
+        for stamp in [examined, None] {
+            let refused = Stage::file(&target).unwrap().commit_over(stamp);
+            assert!(matches!(refused, Err(TargetError::Refused { reason: Refusal::Changed, .. })));
+            assert_eq!(fs::read(&target).unwrap(), b"a later file");
+        }
+        Stage::file(&target).unwrap().commit_over(FileStamp::of(&target)).unwrap();
+        assert_eq!(fs::read(&target).unwrap(), b"");
     }
 
     #[test]

@@ -29,6 +29,11 @@ impl<T> Staged<T> {
         Staged { stage: self.stage, target: self.target, about: change(self.about) }
     }
 
+    /// Returns the description and the file, for a job that applies the rules for replacing a file.
+    pub(crate) fn into_parts(self) -> (T, Stage) {
+        (self.about, self.stage)
+    }
+
     /// Returns the description of the file.
     pub fn about(&self) -> &T {
         &self.about

@@ -1,8 +1,9 @@
 //! Resolves the path of an output and decides whether it may be written to.
 //!
 //! Of everything that exists, only regular files are replaced. If the path is a symbolic link, its
-//! destination is created or replaced and the link stays. Links in `/proc`, which `/dev/stdout`
-//! leads to, refer to an open file: they are opened, never resolved.
+//! destination is created or replaced and the link stays, unless the caller asks to replace the
+//! link. Links in `/proc`, which `/dev/stdout` leads to, refer to an open file: they are opened,
+//! never resolved.
 
 use std::{
     ffi::OsStr,
@@ -26,7 +27,9 @@ use rustix::{
 
 use super::{
     IoError, Refusal, TargetError,
-    follow::{Destination, Entry, Protection, STICKY, follow, must_be_directory, own_uid},
+    follow::{
+        Destination, Entry, MAX_LINKS, Protection, STICKY, follow, must_be_directory, own_uid,
+    },
     is_mount_point,
     link_owners::require_owners_can_write,
     parent,
@@ -110,6 +113,29 @@ impl Target {
             require_owners_can_write(given, path)?;
         }
         target_at(place)
+    }
+
+    /// If the path leads to a file with another name, returns a target that replaces the first link
+    /// that changes the name, and so leaves that file alone.
+    pub(crate) fn stopping_at_link_to_other_name(self) -> Result<Self, TargetError> {
+        let name = self.given.file_name();
+        if self.file().is_none_or(|file| file.file_name() == name) {
+            return Ok(self);
+        }
+        let mut link = self.given.clone();
+        for _ in 0..MAX_LINKS {
+            let next = fs::read_link(&link).map(|destination| parent(&link).join(destination));
+            match next {
+                Ok(next) if next.file_name() == name => link = next,
+                Ok(_) => break,
+                // Another run has just replaced the link.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => break,
+                Err(error) => return Err(IoError::at("read the link", &link)(error).into()),
+            }
+        }
+        let way = if link == self.given { parent(&link) } else { &self.given };
+        require_owners_can_write(way, parent(&link))?;
+        Ok(Self { place: Place::File { path: link, replaces: true }, ..self })
     }
 
     /// Returns the path as the caller gave it.

@@ -8,7 +8,7 @@ use crate::{
     base::finding::Finding,
     base::large_file::ReadBack,
     base::progress::Progress,
-    base::staging::{Filesystem, Space, Target},
+    base::staging::{Filesystem, Space, Stage, Staged, Target},
     error::{Error, Hint},
     formats::bolt::Db,
     input::datadir::{Kind, dir_with_wal_of},
@@ -138,11 +138,12 @@ fn compact_input(
 
     let filesystem = target.file().map(Filesystem::of);
     let source_bytes = input.db()?.size_bytes();
-    let output = Output::new(target, options.dry_run);
-    let ((written, verification), kept_backup) = Replacement::of(input, None, &options.reading)
-        .write(&output, progress, || {
-            verify_and_write(input, form, target, stream, options, progress)
-        })?;
+    let mut output = Output::new(target, options.dry_run);
+    let mut replacement = Replacement::of(input, None, &options.reading);
+    replacement.check(&output, progress)?;
+    let (written, verification, stage) =
+        verify_and_write(input, form, target, stream, options, progress)?;
+    replacement.publish(stage, &mut output, progress, || {})?;
 
     let files = vec![(out.to_path_buf(), written.bytes)];
     let planned = Planned::new(files, Space::of(filesystem.iter().map(|fs| (fs, written.bytes))));
@@ -152,7 +153,7 @@ fn compact_input(
         input.check()?;
     }
     Ok(Compacted {
-        output: Output { kept_backup, ..output },
+        output,
         kind: if form == Form::Snapshot { Kind::Snapshot } else { Kind::Db },
         bytes: written.bytes,
         digest: written.digest,
@@ -170,7 +171,8 @@ fn compact_input(
     })
 }
 
-/// Verifies `input` and, unless this is a dry run, writes the file or `stream`.
+/// Verifies `input` and, unless this is a dry run, writes `stream`, or the file that the caller
+/// must publish.
 fn verify_and_write(
     input: &Input,
     form: Form,
@@ -178,7 +180,7 @@ fn verify_and_write(
     stream: Option<File>,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<(snapshot::Compacted, Verification), Error> {
+) -> Result<(snapshot::Compacted, Verification, Option<Stage>), Error> {
     let db = input.db()?;
     let scratch = if options.dry_run { None } else { scratch(target.file()) };
     let verify = || {
@@ -202,7 +204,11 @@ fn verify_and_write(
     let rewrite = prepare_rewrite(db, &space, options.revision, progress)?;
     let read_back = if options.read_back { ReadBack::All } else { ReadBack::Ends };
     let write = |progress: &dyn Progress| {
-        snapshot::compact_file(&rewrite, form, target.given(), read_back, progress)
+        snapshot::rewrite_to_file(&rewrite, form, target, read_back, progress)
+    };
+    let check_input = |staged: Staged<_>, verification| {
+        let ((written, _), stage) = staged.into_parts();
+        input.check().map(|()| (written, verification, Some(stage)))
     };
 
     match (early_verification, stream) {
@@ -210,17 +216,15 @@ fn verify_and_write(
             let written = snapshot::compact_stream(&rewrite, &mut stream, progress);
             let written = written.map_err(|error| Error::new(error).at(target.given()))?;
             input.check()?;
-            Ok((written, verification))
+            Ok((written, verification, None))
         }
         (Some(verification), None) if options.dry_run => {
-            Ok((measure(&rewrite, form, progress)?, verification))
+            Ok((measure(&rewrite, form, progress)?, verification, None))
         }
-        (Some(verification), None) => {
-            Ok((input.publish(write(progress)?, progress)?, verification))
-        }
+        (Some(verification), None) => check_input(write(progress)?, verification),
         (None, _) => {
             let (staged, verification) = write_while_verifying(progress, write, verify)?;
-            Ok((input.publish(staged?, progress)?, verification))
+            check_input(staged?, verification)
         }
     }
 }

@@ -72,22 +72,19 @@ pub fn convert(
         job.refuse_upload_of_decrypted(input)?;
         input.require_acceptable_copy(&options.reading)?;
         let read_provenance = || SnapshotProvenance::of(input, &options.reading, created, progress);
-        let saved = job.replace(job.replacement(input, None), || {
-            if let Some((written, verification)) =
-                compress_plain_snapshot(&job, input, &read_provenance)?
-            {
-                return job.finish(input, &written, verification);
-            }
-            let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
-            let written = copy_bytes(
-                &job,
-                input,
-                verification.file_hasher.as_ref().into(),
-                &read_provenance,
-            )?;
-            job.finish(input, &written, verification)
-        })?;
-        Ok(job.copy_node_files(path, input, saved))
+        job.replace(job.replacement(input, None), || {
+            let (written, verification) =
+                match compress_plain_snapshot(&job, input, &read_provenance)? {
+                    Some(compressed) => compressed,
+                    None => {
+                        let verification =
+                            verified(input, &input.image(), scratch(None).as_ref(), progress)?;
+                        let known_sha256 = verification.file_hasher.as_ref().into();
+                        (copy_bytes(&job, input, known_sha256, &read_provenance)?, verification)
+                    }
+                };
+            Ok(job.finish(input, written, verification)?.copy_of((path, input)))
+        })
     })
 }
 
@@ -132,8 +129,8 @@ pub(crate) fn copy_bytes(
 ) -> Result<WrittenSnapshot, Error> {
     let (SaveJob { destination, options, .. }, progress) = (job, job.progress);
     let snapshot_bytes = input.bytes().len() as u64;
-    let (bytes, file_digest) = match job.zstd_level {
-        _ if options.dry_run => (snapshot_bytes, None),
+    let (bytes, file_digest, stage) = match job.zstd_level {
+        _ if options.dry_run => (snapshot_bytes, None, None),
         Some(level) => {
             let contents = (Contents::File { bytes: input.bytes(), sha256: None }, known_sha256);
             let stored = options.packing.write(
@@ -143,7 +140,7 @@ pub(crate) fn copy_bytes(
                 destination,
                 progress,
             )?;
-            (stored.bytes, stored.file_digest)
+            (stored.bytes, stored.file_digest, stored.stage)
         }
         None => {
             destination
@@ -157,11 +154,11 @@ pub(crate) fn copy_bytes(
                     out.write_all(chunk).map_err(snapshot::Error::Stream)
                 })
             });
-            let bytes = written?.1;
+            let ((), bytes, stage) = written?;
             match known_sha256 {
-                KnownSha256::Hashed(hasher) => (bytes, Some(hasher.digest())),
+                KnownSha256::Hashed(hasher) => (bytes, Some(hasher.digest()), stage),
                 KnownSha256::Nothing | KnownSha256::UncheckedTrailer(_) => {
-                    (bytes, Some(Digest::of(input.bytes())))
+                    (bytes, Some(Digest::of(input.bytes())), stage)
                 }
             }
         }
@@ -171,5 +168,5 @@ pub(crate) fn copy_bytes(
         Trailer::Present(digest) => Some(digest),
         Trailer::Absent | Trailer::Odd { .. } => None,
     };
-    Ok(WrittenSnapshot { bytes, snapshot_bytes, db_digest: digest, file_digest })
+    Ok(WrittenSnapshot { bytes, snapshot_bytes, db_digest: digest, file_digest, stage })
 }

@@ -166,6 +166,7 @@ impl Metrics {
             .filter_map(|(gauge, count)| Some((gauge, count?.to_string())));
         write_small(
             &self.target,
+            OutputKind::Metrics,
             self.labels
                 .text("save", run_gauges.into_iter().chain(snapshot_gauges).chain(folder_gauges))
                 .as_bytes(),
@@ -231,6 +232,7 @@ impl Metrics {
         // An earlier call may have created the file.
         write_small(
             &Target::find(self.target.given())?,
+            OutputKind::Metrics,
             self.labels.text(job, gauges).as_bytes(),
             FILE_MODE,
         )

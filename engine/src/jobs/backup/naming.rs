@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::save::{SaveJob, Saved};
+use super::save::{SaveJob, Saved, Unpublished};
 use crate::{
     base::ids::ClusterId,
     base::time::Time,
@@ -48,10 +48,10 @@ impl SaveJob<'_> {
     /// Calls `write` to save the snapshot as `name`. While that name is taken, its time is advanced
     /// by a second, because the other file may be encrypted to another key, or have the files of
     /// another node beside it. The manifest keeps the real time.
-    pub(super) fn write_under_unused_name(
+    pub(super) fn write_under_unused_name<'i>(
         &self,
         mut name: GeneratedName,
-        write: impl Fn(&Self, Time) -> Result<Saved, Error>,
+        write: impl Fn(&Self, Time) -> Result<Unpublished<'i>, Error>,
     ) -> Result<Saved, Error> {
         let (dir, taken_at) = (&self.destination.output.path, name.time);
         while name.is_redated_from(taken_at) || name.time == taken_at {
@@ -67,7 +67,7 @@ impl SaveJob<'_> {
                 // Another run took the name, and a third one pruned that file while it was
                 // examined.
                 Some(Err(error)) if has_io_cause(&error, NotFound) && dir.is_dir() => {}
-                Some(job) => match job.and_then(|job| write(&job, taken_at)) {
+                Some(job) => match job.and_then(|job| job.publish_new(write(&job, taken_at)?)) {
                     // Another run was faster.
                     Err(error) if has_io_cause(&error, AlreadyExists) || is_in_store() => {}
                     written => return written,

@@ -199,8 +199,8 @@ impl<'r> Receiver<'r> {
     pub fn begin(&self, sender: Sender) -> Result<Transfer<'_>, Error> {
         let (job, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
         let is_plain = job.zstd_level.is_none() && !job.options.compact && !job.options.read_back;
-        let file = match output.file.filter(|_| is_plain) {
-            Some(_) => ReceiveFile::Output(Stage::file(&output.path)?, Vec::new()),
+        let file = match job.destination.file_target().filter(|_| is_plain) {
+            Some(target) => ReceiveFile::Output(Stage::of(target)?, Vec::new()),
             None => {
                 let spool = job.options.reading.unpacking.spool();
                 let spool =
@@ -366,32 +366,24 @@ impl Transfer<'_> {
             let verification = verify()?;
             job.finish(
                 &input,
-                &copy_bytes(job, &input, KnownSha256::Hashed(&hasher), &read_provenance)?,
+                copy_bytes(job, &input, KnownSha256::Hashed(&hasher), &read_provenance)?,
                 verification,
             )
         };
-        let publish = || match stage {
-            Some(stage) => {
-                let verification = verify()?;
-                let written = WrittenSnapshot::uncompressed(bytes, Some(trailer), Some(sha256));
-                let saved = job.finish(&input, &written, verification)?;
-                stage.commit()?;
-                Ok(saved)
-            }
-            None if job.is_output_dir => {
-                let name = job.generate_file_name(
-                    &input,
-                    time,
-                    sender.cluster_id,
-                    suspect.or(sender.leader.is_none().then_some(Suspect::NoLeader)),
-                )?;
-                job.write_under_unused_name(name, write)
-            }
-            None => write(job, time),
-        };
-        let mut saved = match job.is_output_dir {
-            true => publish()?,
-            false => Saved { suspect, ..job.replace(replacement, publish)? },
+        let mut saved = if job.is_output_dir {
+            let suspect = suspect.or(sender.leader.is_none().then_some(Suspect::NoLeader));
+            let name = job.generate_file_name(&input, time, sender.cluster_id, suspect)?;
+            job.write_under_unused_name(name, write)?
+        } else {
+            let saved = job.replace(replacement, || match stage {
+                Some(stage) => {
+                    let verification = verify()?;
+                    let written = WrittenSnapshot::uncompressed(bytes, Some(trailer), Some(sha256));
+                    job.finish(&input, written.in_stage(stage), verification)
+                }
+                None => write(job, time),
+            })?;
+            Saved { suspect, ..saved }
         };
 
         saved.findings.extend(peers.disagreement.as_ref().map(Disagreement::finding));

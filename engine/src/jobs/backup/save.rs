@@ -8,7 +8,7 @@ use std::path::Path;
 use serde::Serialize;
 
 pub(crate) use self::{
-    job::{ReadProvenance, SaveJob},
+    job::{ReadProvenance, SaveJob, Unpublished},
     writer::WrittenSnapshot,
 };
 #[cfg(feature = "kube")]
@@ -148,18 +148,22 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
         let selected = input.at_moment(reading, job.progress)?;
 
         let mut saved = if job.is_output_dir {
-            save_under_generated_name(path, &selected, job)?
+            save_under_generated_name((path, input), &selected, job)?
         } else {
-            save_to_destination(&selected, job)?
+            save_to_destination((path, input), &selected, job)?
         };
         saved.state.note_moment(reading);
-        Ok(job.copy_node_files(path, input, saved))
+        Ok(saved)
     })
 }
 
-/// Saves `input` under the name that the caller gave. An existing backup of that name is kept if it
-/// is better.
-fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
+/// Saves `input`, which was selected from `original`, under the name that the caller gave. An
+/// existing backup of that name is kept if it is better.
+fn save_to_destination(
+    original: (&Path, &Input),
+    input: &Input,
+    job: &SaveJob<'_>,
+) -> Result<Saved, Error> {
     let SaveJob { options, progress, .. } = *job;
     let creation_time = options.packing.created;
     let read_provenance =
@@ -170,14 +174,16 @@ fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error>
         replacement.lower_revision = LowerRevision::MayBeLag;
     }
     let suspect = replacement.standing.as_ref().and_then(Standing::suspect);
-    let saved = job.replace(replacement, || job.verify_and_write(input, &read_provenance))?;
+    let saved = job.replace(replacement, || {
+        Ok(job.verify_and_write(input, &read_provenance)?.copy_of(original))
+    })?;
     Ok(Saved { suspect, ..saved })
 }
 
 /// Saves `input` in the output directory, under a name that is made of its time, cluster id and
 /// revision.
 fn save_under_generated_name(
-    input_path: &Path,
+    original @ (input_path, _): (&Path, &Input),
     input: &Input,
     job: &SaveJob<'_>,
 ) -> Result<Saved, Error> {
@@ -211,9 +217,10 @@ fn save_under_generated_name(
     let file_name = job.generate_file_name(input, name_time, cluster_id, suspect)?;
 
     let write = |named_job: &SaveJob<'_>, created| {
-        named_job.verify_and_write(input, &|| {
+        let written = named_job.verify_and_write(input, &|| {
             SnapshotProvenance::of(input, &options.reading, Some(created), progress)
-        })
+        });
+        written.map(|snapshot| snapshot.copy_of(original))
     };
     let must_keep_creation_time = source_manifest.is_some();
     if must_keep_creation_time {

@@ -216,7 +216,7 @@ impl<'s> StateFile<'s> {
         checkpoints.forget(|path| !input_paths.contains(path) && is_deleted(path));
 
         let json = serde_json::to_vec_pretty(&checkpoints).unwrap_or_default();
-        write_small(&target, &json, 0o600)
+        write_small(&target, OutputKind::State, &json, 0o600)
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     input::member::{self, Committed},
     jobs::{
         Input, Output, Planned,
-        writing::{OutputKind, file_target, sources, write_file_or_object},
+        writing::{OutputKind, file_target, publish, sources, write_file_or_object},
     },
     keyspace::snapshot::Digest,
 };
@@ -133,7 +133,10 @@ fn redact_input(
         copy
     } else {
         let staged = redact_file(&image, &options.keys, out, options.access, progress);
-        input.publish(staged.map_err(explain)?, progress)?
+        let (copy, stage) = staged.map_err(explain)?.into_parts();
+        input.check()?;
+        publish(stage, OutputKind::RedactedCopy, progress)?;
+        copy
     };
 
     let files = vec![(out.to_path_buf(), copy.bytes)];

@@ -30,7 +30,7 @@ pub use packing::{Packed, Packing};
 pub use planned::Planned;
 pub use removed::Removed;
 pub(super) use replacing::{Flaw, LowerRevision, Replacement, Standing};
-pub use replacing::{KeepReason, KeptBackup, OutputKind, require_replaceable};
+pub use replacing::{KeepReason, KeptBackup, OutputKind, publish, require_replaceable};
 pub use restoring::{restore_error, restore_plan};
 pub(super) use scratch::{nearest_existing_ancestor, scratch_for};
 pub use scratch::{scratch, unnamed};

@@ -13,7 +13,7 @@ use crate::{
     base::large_file::ReadBack,
     base::progress::Progress,
     base::sha256::Sha256Hasher,
-    base::staging::{Filesystem, Space, Target},
+    base::staging::{Filesystem, Space, Stage, Target},
     error::Error,
     input::archive::{Stores, Unpacking},
     jobs::{Input, reading::input::archive_error_at},
@@ -99,6 +99,14 @@ impl<'o> SnapshotDestination<'o> {
         Ok(Self { place: stream.map_or(Place::Target(target), Place::Stream), output, read_back })
     }
 
+    /// Returns the target if the output is a file.
+    pub fn file_target(&self) -> Option<&Target> {
+        match &self.place {
+            Place::Target(target) if target.file().is_some() => Some(target),
+            _ => None,
+        }
+    }
+
     /// Returns the filesystem of the output with its current free space, or `None` unless the
     /// output is a file.
     pub fn filesystem(&self) -> Option<Filesystem> {
@@ -114,15 +122,16 @@ impl<'o> SnapshotDestination<'o> {
         )
     }
 
-    /// Calls `fill` to write data from `input`, about `size_bytes` or less. Returns its result and
-    /// the number of bytes written. A file or object appears only if the input did not change.
+    /// Calls `fill` to write data from `input`, about `size_bytes` or less. Returns its result, the
+    /// number of bytes written, and the file if the caller has one to publish. An object appears
+    /// only if the input did not change.
     pub fn write<T>(
         &self,
         input: &Input,
         size_bytes: u64,
         progress: &dyn Progress,
         fill: impl FnOnce(&mut CountingWriter<'_>) -> Result<T, snapshot::Error>,
-    ) -> Result<(T, u64), Error> {
+    ) -> Result<(T, u64, Option<Stage>), Error> {
         let fill = |out: &mut (dyn Write + Send)| {
             let mut out = CountingWriter { out, bytes: 0, hasher: None };
             let filled = fill(&mut out);
@@ -134,8 +143,8 @@ impl<'o> SnapshotDestination<'o> {
         };
         let out = &self.output.path;
         let check_input = |filled: Result<_, snapshot::Error>| {
-            let filled = filled.map_err(|error| Error::new(error).at(out))?;
-            input.check().map(|()| filled)
+            let (filled, bytes) = filled.map_err(|error| Error::new(error).at(out))?;
+            input.check().map(|()| (filled, bytes, None))
         };
 
         match &self.place {
@@ -144,7 +153,8 @@ impl<'o> SnapshotDestination<'o> {
                     snapshot::write_file(target, size_bytes, self.read_back, progress, |file| {
                         fill(file)
                     });
-                input.publish(staged?, progress)
+                let ((filled, bytes), stage) = staged?.into_parts();
+                input.check().map(|()| (filled, bytes, Some(stage)))
             }
             Place::Stream(stream) => check_input(fill(&mut &*stream)),
             &Place::Writer(mut writer) => check_input(fill(&mut writer)),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::KeptBackup;
 use crate::{base::staging::Target, jobs::reading::json};
@@ -23,7 +23,11 @@ pub struct Output {
     /// tell its user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_backup: Option<KeptBackup>,
-    /// The file at `path` after following symbolic links; `None` for a stream.
+    /// If a symbolic link was replaced instead of the backup that it led to, the path of that
+    /// backup. The caller should tell its user.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_path")]
+    pub linked_backup: Option<PathBuf>,
+    /// The file that is written, after following symbolic links; `None` for a stream.
     #[serde(skip)]
     pub file: Option<PathBuf>,
     /// Whether the output went to standard output.
@@ -34,13 +38,25 @@ pub struct Output {
 impl Output {
     /// Describes the output of a job at `target`.
     pub fn new(target: &Target, dry_run: bool) -> Self {
-        Self {
+        let mut output = Self {
             dry_run,
             path: target.given().to_path_buf(),
-            replaced: target.replaces(),
-            kept_backup: None,
             file: target.file().map(Into::into),
             to_standard_output: target.is_standard_output(),
-        }
+            ..Self::default()
+        };
+        output.note_replaced(target.replaces());
+        output
     }
+
+    /// Notes whether something has the name of the file, which is about to be replaced.
+    pub(super) fn note_replaced(&mut self, replaced: bool) {
+        let link = self.file.as_ref().filter(|file| replaced && file.is_symlink());
+        self.linked_backup = link.and_then(|link| link.canonicalize().ok());
+        self.replaced = replaced;
+    }
+}
+
+fn serialize_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
+    path.as_ref().map(|path| path.to_string_lossy()).serialize(serializer)
 }

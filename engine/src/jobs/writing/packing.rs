@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::{Flaw, SnapshotDestination, Standing};
 use crate::{
+    base::staging::Stage,
     base::{progress::Progress, sha256::Sha256Hasher, time::Time},
     error::{Cause, Error},
     input::archive::Recipients,
@@ -51,6 +52,8 @@ pub(in crate::jobs) struct PackedFile {
     pub trailer: Option<Digest>,
     /// The SHA-256 of the output as it is stored.
     pub file_digest: Option<Digest>,
+    /// The file that the caller must publish, if the output is one.
+    pub stage: Option<Stage>,
 }
 
 impl Packing {
@@ -131,7 +134,12 @@ impl Packing {
                 ))
             },
         );
-        written.map(|((trailer, file_digest), bytes)| PackedFile { bytes, trailer, file_digest })
+        written.map(|((trailer, file_digest), bytes, stage)| PackedFile {
+            bytes,
+            trailer,
+            file_digest,
+            stage,
+        })
     }
 }
 

@@ -6,17 +6,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{OutputKind, require_outside_input, require_replaceable};
+use super::{
+    OutputKind, publish, replacing::may_be_backup, require_outside_input, require_replaceable,
+};
 use crate::{
     base::os,
-    base::progress::Progress,
-    base::staging::{IoError, Stage, Target, check_parent, followed, remains},
+    base::progress::{Progress, Silent},
+    base::staging::{IoError, Stage, Target, check_parent, followed, parent, remains},
     error::{Cause, Error},
     input::archive::is_url,
 };
 
 /// Resolves and checks the path `out` of an output of this `kind`. `sources` are the paths of the
-/// input.
+/// input. If `out` is a symbolic link to a backup with another name, a new backup replaces the link.
 ///
 /// # Errors
 /// If `out` lies inside a source, is something that must not be overwritten, or cannot be written.
@@ -30,10 +32,17 @@ pub fn target(
     if out != Path::new("-") {
         require_outside_input(sources, out)?;
     }
-    let target = Target::find(out)?;
+    let mut target = Target::find(out)?;
     if let Some(file) = target.file() {
         require_outside_input(sources, file)?;
         require_replaceable(out, kind)?;
+        let is_backup = matches!(kind, OutputKind::Backup | OutputKind::CertificateBundle);
+        if is_backup && file != out && may_be_backup(file) {
+            target = target.stopping_at_link_to_other_name()?;
+            require_outside_input(sources, parent(target.require_file()?))?;
+        }
+    }
+    if let Some(file) = target.file() {
         report_remains(file, progress);
     }
     target.check_writable()?;
@@ -106,17 +115,23 @@ pub fn report_remains(target: &Path, progress: &dyn Progress) {
     remains(target).iter().for_each(|path| progress.remains(path));
 }
 
-/// Writes a small file with these permissions. It appears completely or not at all.
+/// Writes a small file of this `kind` with the permissions `mode`.
+/// It appears completely or not at all.
 ///
 /// # Errors
 /// If the file cannot be written.
-pub fn write_small(target: &Target, bytes: &[u8], mode: u32) -> Result<(), Error> {
+pub fn write_small(
+    target: &Target,
+    kind: OutputKind,
+    bytes: &[u8],
+    mode: u32,
+) -> Result<(), Error> {
     let stage = Stage::of(target)?;
     let mut file = stage.handle();
     file.write_all(bytes)
         .and_then(|()| os::set_mode(file, mode))
         .map_err(IoError::at("write", stage.path()))?;
-    Ok(stage.commit()?)
+    publish(stage, kind, &Silent)
 }
 
 fn refuse_url(out: &Path) -> Result<(), Error> {

@@ -66,6 +66,7 @@ pub fn compact_file(
     read_back: ReadBack,
     progress: &dyn Progress,
 ) -> Result<Staged<Compacted>, Error> {
+    let target = &Target::find(target)?;
     Ok(rewrite_to_file(rewrite, form, target, read_back, progress)?.map(|(compacted, _)| compacted))
 }
 
@@ -73,17 +74,16 @@ pub fn compact_file(
 pub(crate) fn rewrite_to_file(
     rewrite: &Rewrite<'_>,
     form: Form,
-    target: &Path,
+    target: &Target,
     read_back: ReadBack,
     progress: &dyn Progress,
 ) -> Result<Staged<(Compacted, Option<Digest>)>, Error> {
-    let target = Target::find(target)?;
     let path = target.require_file()?;
-    let read_back = required_read_back(&target, read_back);
+    let read_back = required_read_back(target, read_back);
     check_space(rewrite, form, path, progress)?;
 
     progress.step(Step::Create, path);
-    let stage = Stage::of(&target)?;
+    let stage = Stage::of(target)?;
     progress.step(Step::Write, stage.path());
     let write_error = |source| Error::Io(IoError::at("write", stage.path())(source));
     let hasher = (form == Form::Snapshot).then(|| Arc::new(Mutex::new(Sha256Hasher::default())));

@@ -140,21 +140,21 @@ pub fn save_file(
     read_back: ReadBack,
     progress: &dyn Progress,
 ) -> Result<Staged<Saved>, Error> {
-    Ok(copy_to_file(db, known, target, read_back, progress)?.map(|(saved, _)| saved))
+    Ok(copy_to_file(db, known, &Target::find(target)?, read_back, progress)?
+        .map(|(saved, _)| saved))
 }
 
 /// Like [`save_file`]. It also returns the digest of the whole file, if [`copy`] computes it.
 pub(crate) fn copy_to_file(
     db: &Db<'_>,
     known: Option<Digest>,
-    target: &Path,
+    target: &Target,
     read_back: ReadBack,
     progress: &dyn Progress,
 ) -> Result<Staged<(Saved, Option<Digest>)>, Error> {
-    let target = Target::find(target)?;
     let path = target.require_file()?;
     Space::of([(&Filesystem::of(path), length(db))]).iter().try_for_each(Space::check)?;
-    write_file(&target, length(db), read_back, progress, |file| copy(db, known, file, progress))
+    write_file(target, length(db), read_back, progress, |file| copy(db, known, file, progress))
 }
 
 /// Creates a file of about `size_bytes` as [`save_file`] does. `fill` writes its content.

@@ -107,7 +107,7 @@ fn is_reencrypting(input: &Input, options: &Options) -> bool {
 /// that backup, for its own recipients. Otherwise they would be lost with the old key.
 pub(in crate::jobs) fn reencrypt(path: &Path, input: &Input, job: &SaveJob<'_>, saved: &mut Saved) {
     let reading = &job.options.reading;
-    if !is_reencrypting(input, job.options) || saved.node_files.is_some() {
+    if !is_reencrypting(input, job.options) {
         return;
     }
     let files = match has_node_files(path, &reading.unpacking) {
@@ -255,6 +255,7 @@ impl NodeFiles {
             }
             None => write_small(
                 &file_target(&[], path, OutputKind::CertificateBundle, job.progress)?,
+                OutputKind::CertificateBundle,
                 &stored,
                 0o600,
             )?,

@@ -9,8 +9,8 @@ use crate::{
     base::{
         ids::{ClusterId, MemberId},
         large_file::ReadBack,
-        progress::Progress,
-        staging::{Filesystem, IoError},
+        progress::{Progress, Step},
+        staging::{Filesystem, IoError, Stage},
     },
     error::Error,
     input::{
@@ -39,6 +39,32 @@ pub(crate) struct SaveJob<'o> {
     pub suspect: Option<Suspect>,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
+}
+
+/// A snapshot that is complete. If it is a file, it does not have its name yet.
+pub(crate) struct Unpublished<'i> {
+    saved: Saved,
+    stage: Option<Stage>,
+    sources: BundleSources<'i>,
+}
+
+/// The inputs on which the node files beside a snapshot depend.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "this build writes no node files"))]
+struct BundleSources<'i> {
+    /// The data of the snapshot.
+    input: &'i Input,
+    /// The backup that is being copied, and its path.
+    original: Option<(&'i Path, &'i Input)>,
+}
+
+impl<'i> Unpublished<'i> {
+    /// Notes that the snapshot is a copy of `original`, which is a path and its opened input. If
+    /// both are encrypted, the copy gets the node files of the original.
+    pub fn copy_of(mut self, original: (&'i Path, &'i Input)) -> Self {
+        self.sources.original = Some(original);
+        self
+    }
 }
 
 /// Describes an input for its manifest. This reads all records, so it is only called after they
@@ -141,25 +167,40 @@ impl<'o> SaveJob<'o> {
         replacement
     }
 
-    /// Calls `write`, and keeps the backup that has the output's name if that is better.
-    pub fn replace(
+    /// Calls `write`, and publishes its snapshot. The backup that has the output's name is kept if
+    /// it is better.
+    pub fn replace<'i>(
         &self,
-        replacement: Replacement<'_>,
-        write: impl FnOnce() -> Result<Saved, Error>,
+        mut replacement: Replacement<'_>,
+        write: impl FnOnce() -> Result<Unpublished<'i>, Error>,
     ) -> Result<Saved, Error> {
-        let (mut saved, kept) =
-            replacement.write(&self.destination.output, self.progress, write)?;
-        saved.output.kept_backup = kept;
+        let mut output = self.destination.output.clone();
+        replacement.check(&output, self.progress)?;
+        let Unpublished { mut saved, stage, sources } = write()?;
+        replacement.publish(stage, &mut output, self.progress, || {
+            self.save_node_files(sources, &mut saved);
+        })?;
+        Ok(Saved { output, ..saved })
+    }
+
+    /// Publishes a snapshot, but fails if its name is taken.
+    pub fn publish_new(&self, snapshot: Unpublished<'_>) -> Result<Saved, Error> {
+        let Unpublished { mut saved, stage, sources } = snapshot;
+        if let Some(stage) = stage {
+            self.progress.step(Step::Rename, stage.target());
+            stage.commit_new()?;
+        }
+        self.save_node_files(sources, &mut saved);
         Ok(saved)
     }
 
     /// Verifies `input` and writes its snapshot, in the way that suits the destination. A dry run
     /// only measures the snapshot.
-    pub fn verify_and_write(
+    pub fn verify_and_write<'i>(
         &self,
-        input: &Input,
+        input: &'i Input,
         read_provenance: ReadProvenance<'_>,
-    ) -> Result<Saved, Error> {
+    ) -> Result<Unpublished<'i>, Error> {
         self.refuse_upload_of_decrypted(input)?;
         let Self { destination, options, progress, .. } = self;
 
@@ -181,13 +222,13 @@ impl<'o> SaveJob<'o> {
                 Some(compressed) => compressed,
                 None => writer.write_compressed(zstd_level, read_provenance)?,
             }
-        } else if destination.output.file.is_some() {
-            writer.write_uncompressed_file()?
+        } else if let Some(target) = destination.file_target() {
+            writer.write_uncompressed_file(target)?
         } else {
             writer.write_uncompressed_stream()?
         };
 
-        self.finish(input, &written, verification)
+        self.finish(input, written, verification)
     }
 
     /// Refuses to upload an encrypted input without encryption. A forgotten recipient must not put
@@ -202,13 +243,13 @@ impl<'o> SaveJob<'o> {
         Err(Error::refusal(message).at(out))
     }
 
-    /// Describes the snapshot, and saves the node files beside it if the options ask for them.
-    pub fn finish(
+    /// Describes the snapshot that was written.
+    pub fn finish<'i>(
         &self,
-        input: &Input,
-        written: &WrittenSnapshot,
+        input: &'i Input,
+        written: WrittenSnapshot,
         verification: Verification,
-    ) -> Result<Saved, Error> {
+    ) -> Result<Unpublished<'i>, Error> {
         let required_space =
             self.destination.space_requirement(self.output_filesystem.as_ref(), written.bytes);
         let revision = input.revisions()?.current;
@@ -246,36 +287,28 @@ impl<'o> SaveJob<'o> {
         saved.findings.extend(empty_store_warning(revision));
 
         #[cfg(feature = "kube")]
-        self.save_node_files(input, &mut saved);
+        if self.options.node_files.is_none() {
+            saved.findings.extend(node_files::missing_encryption_keys_note(input, self.progress));
+        }
 
-        Ok(saved)
+        let sources = BundleSources { input, original: None };
+        Ok(Unpublished { saved, stage: written.stage, sources })
     }
 
-    /// Adds the node files that lie beside the encrypted input at `path`, if the output is
-    /// encrypted too.
+    /// Saves the files of this node if the options ask for them, or else those of the original.
     #[cfg(feature = "kube")]
-    pub fn copy_node_files(&self, path: &Path, input: &Input, mut saved: Saved) -> Saved {
-        node_files::reencrypt(path, input, self, &mut saved);
-        saved
+    fn save_node_files(&self, sources: BundleSources<'_>, saved: &mut Saved) {
+        if let Some(node_root) = &self.options.node_files {
+            saved.node_files =
+                Some(node_files::save_bundle(node_root, self, sources.input, &mut saved.findings));
+        } else if let Some((path, original)) = sources.original {
+            node_files::reencrypt(path, original, self, saved);
+        }
     }
 
     /// A build without Kubernetes support does not look for these files.
     #[cfg(not(feature = "kube"))]
-    pub fn copy_node_files(&self, _: &Path, _: &Input, saved: Saved) -> Saved {
-        saved
-    }
-
-    /// Saves the node files if the options ask for them. Otherwise adds a note if the snapshot has
-    /// encrypted objects, whose keys it lacks.
-    #[cfg(feature = "kube")]
-    fn save_node_files(&self, input: &Input, saved: &mut Saved) {
-        if let Some(node_root) = &self.options.node_files {
-            saved.node_files =
-                Some(node_files::save_bundle(node_root, self, input, &mut saved.findings));
-        } else {
-            saved.findings.extend(node_files::missing_encryption_keys_note(input, self.progress));
-        }
-    }
+    fn save_node_files(&self, _: BundleSources<'_>, _: &mut Saved) {}
 }
 
 /// Returns a name of the form that the snapshot will get, for the checks that run before the input

@@ -5,6 +5,7 @@ use std::fs::File;
 use super::{Options, ReadProvenance};
 use crate::{
     base::progress::Progress,
+    base::staging::{Stage, Target},
     error::Error,
     formats::bolt::Db,
     input::container::{Contents, KnownSha256},
@@ -27,11 +28,17 @@ pub(crate) struct WrittenSnapshot {
     pub db_digest: Option<Digest>,
     /// SHA-256 of the output as it is stored.
     pub file_digest: Option<Digest>,
+    /// The file under its temporary name, if the output is one.
+    pub stage: Option<Stage>,
 }
 
 impl WrittenSnapshot {
     pub fn uncompressed(bytes: u64, digest: Option<Digest>, file_digest: Option<Digest>) -> Self {
-        Self { bytes, snapshot_bytes: bytes, db_digest: digest, file_digest }
+        Self { bytes, snapshot_bytes: bytes, db_digest: digest, file_digest, stage: None }
+    }
+
+    pub fn in_stage(self, stage: Stage) -> Self {
+        Self { stage: Some(stage), ..self }
     }
 }
 
@@ -67,13 +74,7 @@ impl SnapshotWriter<'_> {
             snapshot::length(&self.db)
         };
 
-        let measured = WrittenSnapshot {
-            bytes: snapshot_bytes,
-            snapshot_bytes,
-            db_digest: None,
-            file_digest: None,
-        };
-        Ok((measured, verification))
+        Ok((WrittenSnapshot::uncompressed(snapshot_bytes, None, None), verification))
     }
 
     /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
@@ -81,17 +82,23 @@ impl SnapshotWriter<'_> {
         let Self { input, db, destination, options, progress } = *self;
         let verification = self.verify_input(scratch(None).as_ref())?;
 
-        let (written, _) = destination.write(input, snapshot::length(&db), progress, |stream| {
-            if options.compact {
-                let (compacted, file_digest) =
-                    snapshot::rewrite_to_stream(&Rewrite::new(db), stream, progress)?;
-                Ok(WrittenSnapshot::uncompressed(compacted.bytes, compacted.digest, file_digest))
-            } else {
-                let no_known_digest = None;
-                let (copy, file_digest) = snapshot::copy(&db, no_known_digest, stream, progress)?;
-                Ok(WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest))
-            }
-        })?;
+        let (written, ..) =
+            destination.write(input, snapshot::length(&db), progress, |stream| {
+                if options.compact {
+                    let (compacted, file_digest) =
+                        snapshot::rewrite_to_stream(&Rewrite::new(db), stream, progress)?;
+                    Ok(WrittenSnapshot::uncompressed(
+                        compacted.bytes,
+                        compacted.digest,
+                        file_digest,
+                    ))
+                } else {
+                    let no_known_digest = None;
+                    let (copy, file_digest) =
+                        snapshot::copy(&db, no_known_digest, stream, progress)?;
+                    Ok(WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest))
+                }
+            })?;
 
         Ok((written, verification))
     }
@@ -139,6 +146,7 @@ impl SnapshotWriter<'_> {
             snapshot_bytes: snapshot::length(&db),
             db_digest: compressed.trailer.or(known_trailer),
             file_digest: compressed.file_digest,
+            stage: compressed.stage,
         };
         Ok((written, verification))
     }
@@ -166,32 +174,38 @@ impl SnapshotWriter<'_> {
 
     /// Verifies the input while writing, because the file gets its name only after both have
     /// succeeded.
-    pub fn write_uncompressed_file(&self) -> Result<(WrittenSnapshot, Verification), Error> {
-        let scratch_file = scratch(self.destination.output.file.as_deref());
+    pub fn write_uncompressed_file(
+        &self,
+        target: &Target,
+    ) -> Result<(WrittenSnapshot, Verification), Error> {
+        let scratch_file = scratch(target.file());
 
         if self.options.compact {
-            self.compact_to_output_file(scratch_file.as_ref())
+            self.compact_to_output_file(target, scratch_file.as_ref())
         } else {
-            self.copy_to_output_file(scratch_file.as_ref())
+            self.copy_to_output_file(target, scratch_file.as_ref())
         }
     }
 
     fn compact_to_output_file(
         &self,
+        target: &Target,
         scratch_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let SnapshotDestination { output, read_back, .. } = self.destination;
+        let read_back = self.destination.read_back;
         let rewrite = Rewrite::new(self.db);
 
         let write = |progress: &dyn Progress| {
-            snapshot::rewrite_to_file(&rewrite, Form::Snapshot, &output.path, *read_back, progress)
+            snapshot::rewrite_to_file(&rewrite, Form::Snapshot, target, read_back, progress)
         };
         let (staged_file, verification) =
             write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
-        let (compacted, file_digest) = self.input.publish(staged_file?, self.progress)?;
+        let ((compacted, file_digest), stage) = staged_file?.into_parts();
+        self.input.check()?;
 
         Ok((
-            WrittenSnapshot::uncompressed(compacted.bytes, compacted.digest, file_digest),
+            WrittenSnapshot::uncompressed(compacted.bytes, compacted.digest, file_digest)
+                .in_stage(stage),
             verification,
         ))
     }
@@ -200,26 +214,28 @@ impl SnapshotWriter<'_> {
     /// is reused instead of being computed.
     fn copy_to_output_file(
         &self,
+        target: &Target,
         scratch_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let SnapshotDestination { output, read_back, .. } = self.destination;
-        let db = &self.db;
+        let (db, read_back) = (&self.db, self.destination.read_back);
 
         let bytes_after_snapshot = self.input.image().behind();
         let has_trailing_garbage = bytes_after_snapshot > 0;
         let known_trailer = if has_trailing_garbage { None } else { self.reusable_trailer() };
 
         let write = |progress: &dyn Progress| {
-            snapshot::copy_to_file(db, known_trailer, &output.path, *read_back, progress)
+            snapshot::copy_to_file(db, known_trailer, target, read_back, progress)
         };
         let (staged_file, verification) =
             write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
-        let (copy, file_digest) = self.input.publish(staged_file?, self.progress)?;
+        let ((copy, file_digest), stage) = staged_file?.into_parts();
+        self.input.check()?;
 
         // A copy that reuses the trailer is not hashed, because it equals the input.
         let file_digest = file_digest.or(verification.file_digest);
         Ok((
-            WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest),
+            WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest)
+                .in_stage(stage),
             verification,
         ))
     }

@@ -22,6 +22,7 @@ use crate::{
     base::progress::Progress,
     base::source::{Access, Source},
     base::staging::IoError,
+    base::staging::Stage,
     error::{Error, ErrorKind},
     forensics::salvage::{self, Plan, Report, Survey, Zeros},
     formats::bolt::Db,
@@ -286,11 +287,14 @@ impl SalvageJob<'_> {
                     Standing::of_db(db, input.raft_identity(&reading).map(|it| it.member))?;
                 // A salvage does not keep this mark.
                 standing.add_if(input.is_redacted(), Flaw::Redacted);
-                let (created, kept) =
-                    Replacement::new(Some(standing), &reading)
-                        .write(&output, progress, || self.publish(file, saved, planned))?;
-                output.kept_backup = kept;
-                created
+                let stage = self.finish_file(file, saved)?;
+                Replacement::new(Some(standing), &reading).publish(
+                    stage,
+                    &mut output,
+                    progress,
+                    || {},
+                )?;
+                CreatedOutput { kind: "db", planned, ..CreatedOutput::default() }
             }
             CheckedDestination::DataDirs(plan, options) => {
                 self.restore(plan, options, &saved, planned)?
@@ -365,21 +369,12 @@ impl SalvageJob<'_> {
         Ok(report)
     }
 
-    /// Publishes the db file under its final name.
-    fn publish(
-        &self,
-        file: DbFile,
-        saved: SavedDb,
-        planned: Planned,
-    ) -> Result<CreatedOutput, Error> {
+    /// Completes the db file. Returns `None` in a dry run.
+    fn finish_file(&self, file: DbFile, saved: SavedDb) -> Result<Option<Stage>, Error> {
         let SavedDb { source, patches, .. } = saved;
         // Close the view of the file before changing the file.
         drop(source);
-        if let Some(stage) = file.finish(&patches)? {
-            self.input.check()?;
-            stage.commit()?;
-        }
-        Ok(CreatedOutput { kind: "db", planned, ..CreatedOutput::default() })
+        file.finish(&patches)?.map(|stage| self.input.check().map(|()| stage)).transpose()
     }
 
     /// Creates the data dirs of a new cluster from the saved db.

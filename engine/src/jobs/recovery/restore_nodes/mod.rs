@@ -34,13 +34,15 @@ use super::restore::{self, ReplacedMember, Restored};
 use crate::{
     base::finding::Code,
     base::os::{self, MetadataExt as _},
-    base::progress::Progress,
+    base::progress::{Progress, Silent},
     base::staging::{IoError, Owner, Stage, copy_selinux_label, is_mount_point, parent},
     base::time::Time,
     error::{Cause, Error},
     jobs::{
         reading::json,
-        writing::{OutputKind, file_target, report_remains, require_outside_input, sources},
+        writing::{
+            OutputKind, file_target, publish, report_remains, require_outside_input, sources,
+        },
     },
     keyspace::schema::servers::Line,
     kubernetes::manifest::{Change, Copied},
@@ -506,7 +508,7 @@ fn write_copy(path: &Path, copy: &Copied) -> Result<(), Error> {
     written
         .and_then(|()| os::set_mode(file, original.mode() & 0o777))
         .map_err(IoError::at("write", path))?;
-    Ok(stage.commit()?)
+    publish(stage, OutputKind::Configuration, &Silent)
 }
 
 /// Formats the present time for the name of a directory.

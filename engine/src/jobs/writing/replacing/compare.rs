@@ -5,15 +5,18 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::{
-    Flaw, Standing,
+    Flaw, OutputKind, Standing,
     keep::OldBackup,
-    kinds::{Content, ExistingFile, is_forbidden},
+    kinds::{Content, ExistingFile, is_forbidden, may_be_backup},
+    publish::{Examined, examine},
+    require_replaceable,
 };
 use crate::{
     base::{
         ids::MemberId,
         os::SystemFault,
-        progress::{CancellationOnly, Progress},
+        progress::{CancellationOnly, Progress, Step},
+        staging::{FileStamp, Refusal, Stage, TargetError, lock_directory, parent},
     },
     error::Error,
     input::{
@@ -91,6 +94,8 @@ pub(crate) struct Replacement<'r> {
     pub recipients: Option<&'r Recipients>,
     input: Option<&'r Input>,
     reading: &'r member::Options,
+    /// How the old file is kept, for the versions of that file and its bundle that were examined.
+    decision: Option<Examined<Option<KeptBackup>, 2>>,
 }
 
 impl<'r> Replacement<'r> {
@@ -109,6 +114,7 @@ impl<'r> Replacement<'r> {
             recipients: None,
             input: None,
             reading,
+            decision: None,
         }
     }
 
@@ -119,35 +125,82 @@ impl<'r> Replacement<'r> {
         Self { input: Some(input), ..Self::new(Standing::of(input, member).ok(), reading) }
     }
 
-    /// Calls `write`, which writes this backup to `output`. If the old backup must be kept, it gets
-    /// a second name first, so no crash can leave either name without a backup.
-    pub fn write<T>(
-        mut self,
-        output: &Output,
-        progress: &dyn Progress,
-        write: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<(T, Option<KeptBackup>), Error> {
-        let Some(file) = output.file.as_deref() else { return Ok((write()?, None)) };
-        let bundle = node_files_path_of(&output.path);
-        let old = OldBackup::at(file, &bundle);
-        let mut decide = || self.decide(file, &old, progress);
-        let kept = match decide() {
-            // Another run has just saved to this name.
-            Err(error) if error.is_due_to_changed_files() => decide()?,
-            kept => kept?,
-        };
-        if output.dry_run {
-            return Ok((write()?, kept));
+    /// Fails if this backup must not replace the file at `output`. Call this before the backup is
+    /// written, so that a refusal comes early.
+    pub fn check(&mut self, output: &Output, progress: &dyn Progress) -> Result<(), Error> {
+        if let Some(file) = &output.file {
+            self.decision = Some(self.current_decision(file, &output.path, progress)?);
         }
+        Ok(())
+    }
 
-        let written = match &kept {
-            Some(kept) => old.keep_as(&kept.path, write)?,
-            None => write()?,
+    /// Gives the backup in `stage` the name of `output`, and notes there what became of the old
+    /// file. A dry run, a stream and an object have no `stage`. If the old backup must be kept, it
+    /// gets a second name first, so no crash can leave either name without a backup.
+    ///
+    /// `write_bundle` is called before another run can replace the new backup.
+    pub fn publish(
+        mut self,
+        stage: Option<Stage>,
+        output: &mut Output,
+        progress: &dyn Progress,
+        write_bundle: impl FnOnce(),
+    ) -> Result<(), Error> {
+        let Some(stage) = stage else {
+            self.check(output, progress)?;
+            output.kept_backup = self.decision.and_then(|decision| decision.verdict);
+            write_bundle();
+            return Ok(());
         };
+        let stage = stage.finish()?;
+        let (file, bundle) = (&stage.target().to_owned(), &node_files_path_of(&output.path));
         // The job's verification has checked the pages by now.
         self.look_for_repair(progress);
-        self.standing.iter().for_each(|standing| standing.mark(file));
-        Ok((written, kept))
+
+        progress.step(Step::Rename, file);
+        let _lock = lock_directory(parent(file), progress)?;
+        let Examined { stamps: [stamp, _], verdict: kept } =
+            self.current_decision(file, &output.path, progress)?;
+        output.note_replaced(stamp.is_some());
+
+        let commit = || {
+            stage.commit_over(stamp)?;
+            self.standing.iter().for_each(|standing| standing.mark(file));
+            write_bundle();
+            Ok(())
+        };
+        match &kept {
+            Some(kept) => OldBackup::at(file, bundle).keep_as(&kept.path, commit)?,
+            None => commit()?,
+        }
+        output.kept_backup = kept;
+        Ok(())
+    }
+
+    /// Decides about the `file` that the path `given` leads to. An earlier decision stands as long
+    /// as that file and its bundle are the same.
+    fn current_decision(
+        &mut self,
+        file: &Path,
+        given: &Path,
+        progress: &dyn Progress,
+    ) -> Result<Examined<Option<KeptBackup>, 2>, Error> {
+        let bundle = node_files_path_of(given);
+        let files = [file, &bundle];
+        if let Some(earlier) = self.decision.take()
+            && earlier.stamps == files.map(FileStamp::of)
+        {
+            return Ok(earlier);
+        }
+        examine(files, || {
+            // A link was followed because it led to no backup, but now it does.
+            if file.file_name() != given.file_name() && may_be_backup(file) {
+                let (path, reason) = (file.to_owned(), Refusal::Changed);
+                return Err(TargetError::Refused { path, reason }.into());
+            }
+            require_replaceable(file, OutputKind::Backup)?;
+            self.decide(file, &OldBackup::at(file, &bundle), progress)
+        })
     }
 
     /// Adds [`Flaw::Repaired`] if the input has it. This checks all pages, unless a verification
@@ -167,7 +220,9 @@ impl<'r> Replacement<'r> {
         progress: &dyn Progress,
     ) -> Result<Option<KeptBackup>, Error> {
         if is_forbidden(file) {
-            return Ok(Some(KeptBackup {
+            // Only the link is replaced, so the file that it leads to needs no second name.
+            let is_at_risk = !file.is_symlink() || backup.has_bundle();
+            return Ok(is_at_risk.then(|| KeptBackup {
                 path: backup.unused_kept_path(None),
                 revision: None,
                 reason: KeepReason::UnknownRevision,

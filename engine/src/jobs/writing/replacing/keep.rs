@@ -4,15 +4,11 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    time::SystemTime,
 };
 
 use super::kinds::is_forbidden;
 use crate::{
-    base::{
-        os::MetadataExt as _,
-        staging::{IoError, Stage, parent, sync_directory},
-    },
+    base::staging::{FileStamp, IoError, Stage, parent, sync_directory},
     error::Error,
     input::shelf::{node_files_path_of, path_for_displaced_backup},
 };
@@ -86,34 +82,21 @@ impl<'o> OldBackup<'o> {
     }
 }
 
-/// Identifies one version of a file, to detect that it was replaced.
-#[derive(PartialEq, Eq)]
-struct FileStamp {
-    inode: u64,
-    modified: SystemTime,
-}
-
-impl FileStamp {
-    fn of(file: &Path) -> Option<Self> {
-        let metadata = file.metadata().ok()?;
-        Some(Self { inode: metadata.ino(), modified: metadata.modified().ok()? })
-    }
-}
-
 /// Gives `file` the second name `kept`, does the same for `bundle` if it exists, and syncs the
 /// directory.
 fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error> {
     link_or_copy(file, kept)?;
-    if let Ok(bundle) = bundle.canonicalize() {
-        link_or_copy(&bundle, &node_files_path_of(kept))?;
+    if bundle.is_file() {
+        link_or_copy(bundle, &node_files_path_of(kept))?;
     }
     Ok(sync_directory(parent(kept))?)
 }
 
 /// Creates `target` as a hard link to `source`, or else as a copy, because some filesystems have no
-/// hard links. Never replaces `target`.
+/// hard links. Never replaces `target`. If `source` is a symbolic link, the file that it leads to
+/// keeps its name.
 fn link_or_copy(source: &Path, target: &Path) -> Result<(), Error> {
-    if fs::hard_link(source, target).is_ok() {
+    if source.canonicalize().and_then(|file| fs::hard_link(file, target)).is_ok() {
         return Ok(());
     }
     if is_forbidden(source) && target.symlink_metadata().is_err() {

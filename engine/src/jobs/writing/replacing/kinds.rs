@@ -6,6 +6,7 @@ use std::{
     path::Path,
 };
 
+use super::publish::examine;
 use crate::{
     base::{edited, os::SystemFault, progress::Silent, staging::IoError},
     error::Error,
@@ -149,6 +150,10 @@ fn content_of(path: &Path, head: &[u8]) -> Result<Content, Error> {
 /// If the file is a private key, belongs to a member, is a backup that was kept, is of another kind
 /// that must not be lost, or cannot be read.
 pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
+    examine([path], || compare_kinds(path, kind)).map(drop)
+}
+
+fn compare_kinds(path: &Path, kind: OutputKind) -> Result<(), Error> {
     let refuse = |why: &str| Err(Error::refusal(format!("{why}: choose another name")).at(path));
     if !path.is_file() {
         return Ok(());
@@ -194,6 +199,15 @@ pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
         "the file contains unrelated data ({description}), which {} must not replace",
         kind.as_str()
     ))
+}
+
+/// Whether the file at `path` may be a backup or its bundle, even a damaged or unreadable one.
+pub(in crate::jobs::writing) fn may_be_backup(path: &Path) -> bool {
+    match ExistingFile::read(path) {
+        Ok(None) => false,
+        Ok(Some(file)) => !matches!(file.content, Content::Text | Content::RedactedCopy),
+        Err(_) => true,
+    }
 }
 
 /// Whether this user may not read the file at `path`, as after a run by root.
