@@ -1,6 +1,10 @@
 //! Opens a store, to answer the requests of etcd's clients.
 
-use std::path::{Path, PathBuf};
+use std::{
+    env,
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 
@@ -10,14 +14,19 @@ use super::{
     reading::input::{archive_error_at, explain_open_error},
     require_enough_memory,
     writing::{
-        OutputKind, Replacement, Standing, check_new_object, file_target, require_plain_name,
-        require_plaintext_staging, sources, unless_denied, write_file_or_object,
+        OutputKind, Replacement, Standing, check_new_object, file_target, require_outside_input,
+        require_plain_name, require_plaintext_staging, sources, unless_denied,
+        write_file_or_object,
     },
 };
 use crate::{
-    base::progress::Progress,
+    base::{
+        os,
+        progress::Progress,
+        staging::{parent, sync_directory},
+    },
     error::Error,
-    input::archive::is_url,
+    input::archive::{Unpacking, is_url},
     input::member::{self, NeededContent},
     jobs::at,
     keyspace::{mvcc::Versions, snapshot::Digest},
@@ -60,8 +69,8 @@ pub struct Saved {
     pub revision: i64,
 }
 
-/// Opens the store at `path` and indexes its keys. The answer stays valid as long as the files do
-/// not change; each of its methods checks that.
+/// Opens the store at `path` and indexes its keys. The answer stays valid as long as the content
+/// of the files does not change; each of its methods checks that.
 ///
 /// # Errors
 /// If the input cannot be read or lacks entries, a page or record is damaged, the checksum of a
@@ -152,8 +161,8 @@ fn check_output(
 /// a snapshot to `out`. The file appears only when it is complete.
 ///
 /// # Errors
-/// If the files of the store have changed, or if `out` cannot be written. If an upload fails, the
-/// error names a local file with the snapshot.
+/// If the files of the store have changed, or if `out` cannot be written. In the second case, the
+/// snapshot is saved to another place if possible, and the error names that file.
 pub fn save(
     path: &Path,
     options: &Options,
@@ -184,25 +193,38 @@ pub fn save(
     let saved = write_file_or_object((path, out), unpacking, progress, write, |saved| {
         (&mut saved.output, None)
     });
-    saved.map_err(|error| {
-        // What clients have written exists nowhere else, so a failed upload is saved to the
-        // temporary directory, in which it was staged too.
-        let rescue = || {
-            unpacking
-                .has_plaintext()
-                .then(|| unpacking.temp_file_policy.require_disk())
-                .transpose()
-                .ok()?;
-            let directory = tempfile::TempDir::with_prefix("etcdsnap-saved-").ok()?;
-            let saved = write(&directory.path().join("snapshot.db")).ok()?;
-            drop(directory.keep());
-            Some(saved.output.path)
-        };
-        match is_url(out).then(rescue).flatten() {
-            Some(file) => {
-                error.with_message_prefix(format!("the snapshot is in {} instead", file.display()))
-            }
-            None => error,
+    // What clients have written exists nowhere else.
+    let rescue = |place: PathBuf| {
+        require_outside_input(&sources(path, &options.reading), &place).ok()?;
+        let directory = tempfile::TempDir::with_prefix_in("etcdsnap-saved-", &place).ok()?;
+        let saved = write(&directory.path().join("snapshot.db")).ok()?;
+        drop(directory.keep());
+        // A snapshot that may not survive a crash is better than none.
+        let _ignored = sync_directory(&place);
+        Some(saved.output.path)
+    };
+    saved.map_err(|error| match places_for_rescue(out, unpacking).find_map(rescue) {
+        Some(file) => {
+            error.with_message_prefix(format!("the snapshot is in {} instead", file.display()))
         }
+        None => error,
     })
+}
+
+/// Returns the directories that may take a snapshot which cannot be written to `out`, best first.
+/// Decrypted data only goes to the directory of `out`, into memory, or where the caller allows it.
+fn places_for_rescue(out: &Path, unpacking: &Unpacking) -> impl Iterator<Item = PathBuf> {
+    let beside_output = (!is_url(out)).then(|| parent(out).to_owned());
+    let others = [
+        Some(env::temp_dir()),
+        env::current_dir().ok(),
+        env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from),
+        Some("/dev/shm".into()),
+    ];
+    let is_allowed = |place: &PathBuf| {
+        !unpacking.has_plaintext()
+            || File::open(place).is_ok_and(|directory| os::is_in_memory(&directory))
+            || (*place == env::temp_dir() && unpacking.temp_file_policy.require_disk().is_ok())
+    };
+    beside_output.into_iter().chain(others.into_iter().flatten().filter(is_allowed))
 }

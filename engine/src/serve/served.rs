@@ -262,17 +262,19 @@ impl Served {
         let patched = patched.map_err(Error::Moved)?;
         let db = Image::of_member(patched.bytes()).db(Limits::default())?;
         let answer = read(WholeDb { store: Store::new(db), header, is_file: false });
-        patched.check().map_err(|source| Error::Moved(self.opened.file_changed_error(source)))?;
+        patched
+            .check_contents()
+            .map_err(|source| Error::Moved(self.opened.file_changed_error(source)))?;
         self.if_unchanged(answer)
     }
 
-    /// Returns `answer` if the file did not change since it was opened. Every answer passes through
-    /// here.
+    /// Returns `answer` if the content of the file did not change since it was opened. Every answer
+    /// passes through here. The file may have been renamed or removed, as when a backup job runs.
     pub(super) fn if_unchanged<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
         // A changed file is also the likely reason for damage that was not there when it was
         // opened.
         for opened in std::iter::once(&self.opened).chain(self.unpacked.get()) {
-            opened.check_state().map_err(Error::Moved)?;
+            opened.check_contents_unchanged().map_err(Error::Moved)?;
         }
         answer
     }

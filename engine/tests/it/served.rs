@@ -1,13 +1,14 @@
 //! Answers to etcd's clients. Guards against an index that disagrees with the functions that read the file themselves,
 //! and against answers from a file that has changed.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use etcdsnap_engine::{
+    Reader,
     jobs::{
         keys::{self, KeyValue},
         log,
-        serve::{Options, serve},
+        serve::{Options, save, serve},
     },
     mvcc::log::Span,
     pb::{
@@ -19,6 +20,7 @@ use etcdsnap_engine::{
     },
     progress::Silent,
     serve::{Error, Served, Watched, access},
+    source::{Access, FaultGuard},
 };
 use prost::Message as _;
 
@@ -28,6 +30,12 @@ fn served(path: &Path, revision: i64) -> Served {
     let mut options = Options::default();
     options.revision = revision;
     serve(path, &options, &Silent).unwrap().answer
+}
+
+fn mapped() -> Options {
+    let mut options = Options::default();
+    options.reading.access = Access::Map(FaultGuard::install().unwrap());
+    options
 }
 
 fn all_at(revision: i64) -> RangeRequest {
@@ -106,12 +114,70 @@ fn an_earlier_revision_hides_later_ones() {
 fn a_file_that_changed_is_not_served() {
     let dir = unpack("clean-36");
     let path = dir.path().join("snapshot.db");
-    let served = served(&path, 0);
+    let served = serve(&path, &mapped(), &Silent).unwrap().answer;
     assert!(served.range(&all_at(0)).is_ok());
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, [&bytes[..], &[0; 512]].concat()).unwrap();
     assert!(matches!(served.range(&all_at(0)), Err(Error::Moved(_))));
     assert!(matches!(served.status(), Err(Error::Moved(_))));
+}
+
+fn put(served: &Served, key: &str) {
+    let request = PutRequest { key: key.into(), value: b"repaired".into(), ..Default::default() };
+    served.put(&request).unwrap();
+}
+
+fn has_repair(snapshot: &Path, key: &str) -> bool {
+    let found = Reader::open(snapshot).unwrap().kv().unwrap().get(key).unwrap();
+    found.is_some_and(|found| found.value == b"repaired")
+}
+
+#[test]
+fn writes_are_saved_whatever_happens_to_the_name_of_the_input() {
+    let mishaps: [fn(&Path); 5] = [
+        |input| fs::rename(input, input.with_extension("old")).unwrap(),
+        |input| fs::remove_file(input).unwrap(),
+        |input| fs::set_permissions(input, fs::Permissions::from_mode(0o400)).unwrap(),
+        |input| fs::hard_link(input, input.with_extension("link")).unwrap(),
+        |input| {
+            fs::write(input.with_extension("new"), "the next backup").unwrap();
+            fs::rename(input.with_extension("new"), input).unwrap();
+        },
+    ];
+    for mishap in mishaps {
+        let dir = unpack("clean-36");
+        let (path, out) = (dir.path().join("snapshot.db"), dir.path().join("repaired.db"));
+        let mut options = mapped();
+        (options.scratch, options.save) = (true, Some(out.clone()));
+        let served = serve(&path, &options, &Silent).unwrap().answer;
+        put(&served, "before");
+        mishap(&path);
+        put(&served, "after");
+        save(&path, &options, &served, &out, &Silent).unwrap();
+        assert!(has_repair(&out, "before") && has_repair(&out, "after"));
+    }
+}
+
+#[test]
+fn writes_are_saved_elsewhere_if_the_output_cannot_be_written() {
+    for is_directory_gone in [true, false] {
+        let dir = unpack("clean-36");
+        let (path, outputs) = (dir.path().join("snapshot.db"), dir.path().join("outputs"));
+        let out = outputs.join("repaired.db");
+        fs::create_dir(&outputs).unwrap();
+        let mut options = mapped();
+        (options.scratch, options.save) = (true, Some(out.clone()));
+        let served = serve(&path, &options, &Silent).unwrap().answer;
+        put(&served, "key");
+        if is_directory_gone { fs::remove_dir(&outputs) } else { fs::create_dir(&out) }.unwrap();
+
+        let error = save(&path, &options, &served, &out, &Silent).unwrap_err().to_string();
+        let (_, rest) = error.split_once("the snapshot is in ").unwrap();
+        let rescued = Path::new(rest.split_once(" instead").unwrap().0);
+        assert!(has_repair(rescued, "key"));
+        assert_eq!(rescued.starts_with(&outputs), !is_directory_gone, "{error}");
+        fs::remove_dir_all(rescued.parent().unwrap()).unwrap();
+    }
 }
 
 /// Deletes all keys from `from` on, and puts the last one again with its old value.

@@ -32,7 +32,7 @@ use self::log::Log;
 use super::{super::serve, Context, objects};
 use crate::{
     args::kube::Up,
-    exit::Answer,
+    exit::{Answer, say_error},
     input,
     serve::{Listen, Running, https_status, random_word},
 };
@@ -63,7 +63,14 @@ pub fn run(context: &Context, args: &Up) -> Result<Answer> {
     let outcome = serve_objects(context, args, dir.path(), &running);
     // Save what clients have written even if the API server failed.
     let finished = serve::finish(context, path, &options, running);
-    outcome.and(finished)
+    match (outcome, finished) {
+        // The second error may name the file that has the writes.
+        (Err(server_error), Err(save_error)) => {
+            say_error(&server_error);
+            Err(save_error)
+        }
+        (outcome, finished) => outcome.and(finished),
+    }
 }
 
 /// Starts the API server, waits until it is ready, and prints the path of a kubeconfig for it.
