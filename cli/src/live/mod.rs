@@ -5,8 +5,8 @@
 //! compares it with the others. `trust` verifies certificates, and `explain` says what is wrong
 //! with them. `probe` reads from the member that `bench` measures. `peer_port` recognises an
 //! endpoint that is not meant for clients. `monitor` serves the archiver's metrics and health, and
-//! `remote` calls the servers of this node. `rehearse` boots a real etcd from a backup, and
-//! `tether` cleans up after it.
+//! `remote` calls the servers of this node. `reach` finds out why a peer is unreachable. `rehearse`
+//! boots a real etcd from a backup, and `tether` cleans up after it.
 
 mod certificate;
 mod client;
@@ -17,6 +17,7 @@ mod monitor;
 mod peer_port;
 mod peers;
 mod probe;
+mod reach;
 mod rehearse;
 mod remote;
 mod save;
@@ -33,6 +34,7 @@ pub use client::Denial;
 pub use kubeconfig::Credential;
 pub use monitor::listen;
 pub use probe::ProbedMember;
+pub use reach::PeerPort;
 pub use rehearse::{Server, TestRestoreOutcome};
 pub use remote::{CallError, Dialer, ProbeError, Remote, ServerKind};
 pub use save::save;

@@ -1,7 +1,7 @@
 //! Blocking calls to the servers of a node, with the certificates of its settings unless the user
 //! gives others.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{internal::node::Certificates, kube::certs::Certificate};
@@ -206,6 +206,13 @@ impl Dialer {
         self.connect(&endpoint, &settings)
     }
 
+    /// Returns the TLS settings for a peer port. Nothing secret is sent there, so any server is
+    /// accepted.
+    pub(super) fn peer_trust(&self) -> Result<Arc<Trust>> {
+        let client = self.certificates.peer.clone();
+        Trust::new(&Settings { client, skips_verification: true, ..self.anonymous_settings() })
+    }
+
     fn anonymous_settings(&self) -> Settings {
         Settings { user: None, token: None, ca: None, client: None, ..self.given.clone() }
     }
@@ -245,7 +252,7 @@ impl Dialer {
         })
     }
 
-    fn run_within<T>(
+    pub(super) fn run_within<T>(
         &self,
         time_limit: Duration,
         work: impl Future<Output = Result<T>>,
@@ -297,6 +304,11 @@ impl Remote<'_> {
                 .map_or(error.to_string(), |sign_in_error| format!("{error} ({sign_in_error})"));
             CallError { denial: Denial::of(status.message()), message }
         })
+    }
+
+    /// Passes each part of the member's snapshot to `on_part`.
+    pub fn snapshot(&self, on_part: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        self.runtime.block_on(self.client.clone().snapshot(on_part))
     }
 
     /// Returns the first `count` answers of a streaming call, or fewer if the call ends, fails or

@@ -24,6 +24,11 @@ impl IgnoredDir {
     pub fn of(dir: &OldDir) -> Self {
         Self { cluster_id: dir.cluster, last_index: dir.last_index, modified: dir.modified }
     }
+
+    /// Stands for the lost data that preceded a bootstrap of the cluster at `time`.
+    pub fn before_bootstrap(cluster_id: Option<ClusterId>, time: i64) -> Self {
+        Self { cluster_id, last_index: 0, modified: time }
+    }
 }
 
 /// Reads the list. If it is missing or unreadable, no directory is ignored.

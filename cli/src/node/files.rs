@@ -307,7 +307,7 @@ pub(super) fn path_in(directory: &Path, file: &Path) -> PathBuf {
 }
 
 /// Appends `~` to `path` until no file has that name.
-fn unused_path(path: &Path) -> PathBuf {
+pub(super) fn unused_path(path: &Path) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
     while Path::new(&path).exists() {
         path.push("~");

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{IgnoredDir, Journal};
 pub use super::{process_exit::ProcessExit, refusal::LastRefusal};
-use crate::live::ProbeError;
+use crate::live::{PeerPort, ProbeError};
 
 /// The result of a probe. A failed probe must count neither as a yes nor as a no.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -70,6 +70,9 @@ pub struct Observation {
     /// in its first segment.
     #[serde(rename = "founding")]
     pub fresh_bootstrap: Option<Founding>,
+    /// When this node last started to serve a cluster with the same id, if that was before the fresh
+    /// bootstrap and in the same directory. The time is in Unix seconds.
+    pub served_before_bootstrap: Option<i64>,
     #[serde(rename = "log")]
     pub etcd_log: Probed<EtcdLogFindings>,
     /// How etcd has failed, if it does not serve now.
@@ -427,7 +430,13 @@ pub struct Peer {
     pub peer_urls: Vec<String>,
     /// Whether its peer port accepts a connection.
     pub is_listening: bool,
+    /// This is only probed while this node's etcd has no leader.
+    #[serde(default)]
+    pub peer_port: PeerPort,
     pub reply: Reply,
+    /// What is wrong with the snapshot that it would send to a new member.
+    #[serde(default)]
+    pub snapshot_fault: Option<String>,
     /// The comparison of this node's current data with the peer's cluster.
     #[serde(rename = "comparison")]
     pub local_data_comparison: Probed<WriteComparison>,
@@ -656,6 +665,16 @@ impl PolledMember {
 impl Peer {
     pub fn is_running(&self) -> bool {
         self.is_listening || !self.reply.is_port_closed()
+    }
+
+    /// Returns whether its client port accepts connections on the host of its peer URL. A port on
+    /// another host may be that of a load balancer.
+    pub fn has_open_client_port(&self) -> bool {
+        !self.reply.is_port_closed() && self.has_client_url_on_peer_host()
+    }
+
+    pub fn has_client_url_on_peer_host(&self) -> bool {
+        self.peer_urls.iter().any(|url| host_of(url) == host_of(&self.client_url))
     }
 
     /// Returns why the peer could not be queried, although it runs.

@@ -11,11 +11,12 @@ use std::{
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::internal::{
     node::Node,
-    staging::{Stage, parent, sync_directory},
+    staging::{Stage, copy_selinux_label, parent, sync_directory},
 };
 
 use super::{
-    files::{ensure_private_dir, error_context, path_in, rename},
+    files::{ensure_private_dir, error_context, path_in, rename, require_unused, unused_path},
+    owning,
     plan::DbCopy,
 };
 
@@ -75,4 +76,23 @@ pub(super) fn move_copies_aside(node: &Node, own: Option<&DbCopy>, aside_dir: &P
         rename(&copy, &target)?;
     }
     Ok(())
+}
+
+/// Gives `copy` the name of the node's db. Another file with that name is kept beside the copy.
+pub(super) fn return_db(node: &Node, copy: &DbCopy) -> Result<String> {
+    require_unused(node)?;
+    let snap_dir = node.member_dir().join("snap");
+    let db = snap_dir.join("db");
+    ensure_private_dir(&snap_dir, node.owner)?;
+    owning::hand_over(&copy.path, node.owner)?;
+    copy_selinux_label(&snap_dir, &copy.path)?;
+
+    let mut outcome = format!("moved {} to {}", copy.path.display(), db.display());
+    if db.symlink_metadata().is_ok() {
+        let kept = unused_path(&node.data_dir.join("replaced.db"));
+        rename(&db, &kept)?;
+        outcome += &format!(", and the file that had taken its place to {}", kept.display());
+    }
+    rename(&copy.path, &db)?;
+    Ok(outcome)
 }

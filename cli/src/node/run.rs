@@ -15,7 +15,7 @@ use etcdsnap_engine::{
 
 use super::{
     Console, Host, dropped, failure, files,
-    open_db::{OpenDb, move_copies_aside},
+    open_db::{OpenDb, move_copies_aside, return_db},
     placing,
     plan::NodePlan,
     pods, systemd,
@@ -104,6 +104,7 @@ impl<'h> PlanExecutor<'h> {
                 self.plan.data_dir_swap.as_ref().map_or(&member, |it| &it.dir_for_old_data).display()
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
+            Action::ReturnDb => "put the copy of the deleted db back in place".to_owned(),
             Action::WithholdPods => {
                 "temporarily move away the manifests of the static pods that depend on etcd".to_owned()
             }
@@ -316,6 +317,9 @@ impl<'h> PlanExecutor<'h> {
                 files::move_in(node, &journal.new_data_dir, journal.new_wal_dir.as_deref())?;
                 journal.enter(node, Phase::Exchanged)?;
                 DONE.to_owned()
+            }
+            (Action::ReturnDb, ..) => {
+                return_db(node, self.plan.db_copy.as_ref().context("the db was not copied")?)?
             }
             (Action::WithholdPods, _, Some(kubelet)) => {
                 pods::withhold_clients(kubelet)?;

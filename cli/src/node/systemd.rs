@@ -3,6 +3,7 @@
 
 use std::{
     fs, io,
+    ops::Range,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -230,6 +231,19 @@ pub fn log(unit: &str) -> Result<String> {
     let last_run =
         read(format!("_SYSTEMD_INVOCATION_ID={}", show(unit, "InvocationID")?)).unwrap_or_default();
     if last_run.is_empty() { read(format!("--unit={unit}.service")) } else { Ok(last_run) }
+}
+
+/// Returns when `unit` last logged a line that matches `pattern` within `period`, in Unix seconds.
+pub fn last_logged(unit: &str, pattern: &str, period: Range<i64>) -> Option<i64> {
+    let filters = [
+        format!("--unit={unit}.service"),
+        format!("--since=@{}", period.start + 1),
+        format!("--until=@{}", period.end),
+        format!("--grep={pattern}"),
+    ];
+    let mut arguments = vec!["--quiet", "--no-pager", "--output=short-unix"];
+    arguments.extend(filters.iter().map(String::as_str));
+    run("journalctl", &arguments).ok()?.lines().next_back()?.split_once('.')?.0.parse().ok()
 }
 
 fn show(unit: &str, property: &str) -> Result<String> {

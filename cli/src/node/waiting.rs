@@ -81,15 +81,16 @@ impl Host<'_> {
         })
     }
 
-    /// Returns whether etcd runs, but too few other voters for a quorum listen with a certificate
-    /// that is still valid.
+    /// Returns whether etcd runs, but too few other voters for a quorum are reachable, with a
+    /// certificate that is still valid.
     fn lacks_running_quorum(&self) -> Result<bool> {
         let data = self.data()?;
         let others = data.others.unwrap_or_default();
-        let can_vote = |url: &String| {
-            self.dialer.is_listening(url) && self.dialer.outdated_certificate(url).is_none()
-        };
-        let running = others.iter().filter(|it| it.peer_urls.iter().any(can_vote));
+        let is_current = |url: &String| self.dialer.outdated_certificate(url).is_none();
+        let running = others.iter().filter(|voter| {
+            self.dialer.peer_port(&voter.peer_urls).is_usable()
+                && voter.peer_urls.iter().any(is_current)
+        });
         Ok(data.is_running && 2 * running.count() < others.len())
     }
 

@@ -12,7 +12,7 @@
 - name: Keep doctor's answer
   ansible.builtin.set_fact:
     node: >-
-      {{ {'unasked': [], 'silentVoters': [], 'oldDirs': []} | combine(said, {
+      {{ {'unasked': [], 'silentVoters': [], 'oldDirs': [], 'unreachablePeers': []} | combine(said, {
         'host': inventory_hostname,
         'files': none,
         'isTrusted': (said.voters or 0) > 1 or is_ours or (nodes + absent) | length == 1,

@@ -82,10 +82,11 @@
     # A lone member counts only if etcdsnap made its cluster. Otherwise a node that lost its data may have bootstrapped it.
     running: "{{ states | selectattr('hasLeader') | selectattr('isTrusted') | list }}"
     starts: >-
-      {{ node.state in ['stopped', 'down', 'starting'] or (node.state in ['api-server', 'unfinished'] and node.wantsStart)
+      {{ node.state in ['stopped', 'down', 'starting'] or (node.state in ['api-server', 'unfinished', 'no-data'] and node.wantsStart)
       or (node.state == 'unfinished' and node.lastExchange.phase == 'planned' and node.lastExchange.goal != 'rejoin') }}
     rejoins: >-
-      {{ node.state in ['no-data', 'damaged', 'left-behind', 'learner'] or (node.state in ['alarm', 'unfinished'] and node.wantsRejoin)
+      {{ (node.state in ['no-data', 'damaged', 'left-behind', 'learner'] and not node.wantsStart)
+      or (node.state in ['alarm', 'unfinished'] and node.wantsRejoin)
       or (node.state == 'two-clusters' and not (node.hasLeader and node.isTrusted)) }}
   tasks:
     - name: Install etcdsnap
@@ -108,6 +109,8 @@
         # A firewall may hide a member from the others, although its own node could ask it.
         answered: "{{ (states | selectattr('hasLeader') | list + states | rejectattr('unasked') | list) | map(attribute='clientUrl') | list }}"
         strangers: "{{ node.silentVoters | difference(states | map(attribute='name') | list) }}"
+        # These machines have answered Ansible at their listed addresses, so only the network or the settings keep them from this node.
+        present: "{{ states | selectattr('hasData') | selectattr('listedAddress', '==', 'current') | map(attribute='name') | list }}"
         obstacles: >-
           {% if first not in nodes %}etcd_first is not a node that answers. {% endif -%}
           {% if (node.voters or 0) > (nodes + absent) | length -%}
@@ -117,6 +120,9 @@
           {% endif -%}
           {% for member in node.unasked if member.url not in answered -%}
           {{ member.url }} is running, but could not be queried: {{ member.why }}. Pass credentials in etcd_node_flags or etcd_environment.
+          {% endfor -%}
+          {% for peer in (node.unreachablePeers | selectattr('name', 'in', present) | list)[:1] if not running and etcd_restore is not defined -%}
+          No recovery can help, because {{ peer.cause }}: {{ peer.task }}.
           {% endfor -%}
           {% if etcd_restore is not defined and (running | map(attribute='clusterId') | unique | length > 1
           or (running and node.state == 'two-clusters' and not loss_flags)) -%}
@@ -188,10 +194,14 @@
     - name: Compare each node with that cluster
       ansible.builtin.import_tasks: examine.yaml
 
+    # A member with a deleted db still serves until it restarts, so the quorum may depend on it.
     - name: Start the members that were only stopped
       ansible.builtin.command:
-        argv: "{{ etcdsnap_command + ['node', 'start', '--yes', '-w', 'json'] + node_flags }}"
-      when: starts | bool
+        argv: "{{ etcdsnap_command + ['node', 'start', '--yes', '-w', 'json'] + (loss_flags if is_emptied else []) + node_flags }}"
+      vars:
+        is_emptied: "{{ node.state == 'two-clusters' and node.hasLeader and node.isTrusted }}"
+      when: starts | bool or (is_emptied and loss_flags | length > 0)
+      throttle: 1
       register: started
 
     - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ started }}"}}

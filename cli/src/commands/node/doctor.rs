@@ -123,11 +123,12 @@ impl Report<'_> {
     fn text(&self) -> String {
         const MAX_WARNINGS: usize = 3;
         let Self { observation, advice, .. } = self;
-        let tone = if advice.state == NodeState::Healthy { Tone::Good } else { Tone::Bad };
-        let mut text = wrapped(
-            &format!("{}: ", output::coloured(&advice.state.title(), tone)),
-            &shorten(&advice.cause),
-        );
+        let verdict = match advice.state {
+            NodeState::Healthy if self.are_files_unchecked() => "SERVING".to_owned(),
+            NodeState::Healthy => output::coloured(&advice.state.title(), Tone::Good),
+            state => output::coloured(&state.title(), Tone::Bad),
+        };
+        let mut text = wrapped(&format!("{verdict}: "), &shorten(&advice.cause));
 
         let printable = |text: &str| visible(text.as_bytes());
         text += &match (&advice.step, self.unreachable_voters().join(", ")) {
@@ -138,6 +139,10 @@ impl Report<'_> {
                     "run `etcdsnap doctor` on {}, or on the machine that replaces it",
                     printable(&unreachable)
                 ),
+            ),
+            (NextStep::Nothing, _) if self.are_files_unchecked() => wrapped(
+                "to do: ",
+                "to check the db, save a snapshot of this member with `etcdsnap save`",
             ),
             (step, _) => {
                 output::next_line(&printable(step.command().as_deref().unwrap_or("nothing")))
@@ -242,6 +247,10 @@ impl Report<'_> {
         "checks:\n".to_owned() + &String::from_iter(self.checks.iter().map(line))
     }
 
+    fn are_files_unchecked(&self) -> bool {
+        self.observation.file_diagnosis.known().is_none()
+    }
+
     fn unreachable_voters(&self) -> Vec<String> {
         self.observation.quorum_margin().unwrap_or_default().unreachable_voters
     }
@@ -327,6 +336,10 @@ impl Report<'_> {
             "voters": observation.voter_count(),
             "silentVoters": self.unreachable_voters(),
             "unasked": Vec::from_iter(observation.failed_queries().iter().map(|query| json!({ "url": query.target, "why": query.error }))),
+            "unreachablePeers": Vec::from_iter(observation.peers.iter().filter_map(|peer| {
+                let fault = peer.network_fault()?;
+                Some(json!({ "name": peer.name, "cause": fault.cause, "task": fault.task }))
+            })),
             "unidentifiedCallers": observation.unidentified_peer_urls,
             "oldDirs": Vec::from_iter(observation.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
             "dbCopies": Vec::from_iter(observation.old_dirs_to_recover_from().iter().filter(|it| it.is_file).map(|it| it.path.to_string_lossy())),

@@ -7,6 +7,7 @@ mod faults;
 mod peers;
 mod readings;
 mod rescue;
+mod sent_snapshot;
 mod served_db;
 mod stored;
 

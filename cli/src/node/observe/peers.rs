@@ -1,17 +1,17 @@
 //! Queries the other members. It connects only to addresses that the user, the node's own files or
 //! a member have named, and to machines that have connected to this node.
 
-use std::slice;
+use std::{slice, thread, time::Duration};
 
 use etcdsnap_engine::internal::node::{Goal, Phase, Voter};
 
 use super::{
     callers::{callers, is_related},
     comparison::{OldWrites, compare_current_data},
-    readings,
+    readings, sent_snapshot,
 };
 use crate::{
-    live::ServerKind,
+    live::{PeerPort, ServerKind},
     node::{
         Host,
         observation::{
@@ -104,6 +104,9 @@ pub(super) fn add(host: &Host<'_>, observation: &mut Observation, log: &str) {
         });
     }
 
+    if verb == Verb::Start {
+        probe_peer_ports(host, observation);
+    }
     if !matches!(verb, Verb::Doctor | Verb::Rejoin) {
         return;
     }
@@ -114,6 +117,7 @@ pub(super) fn add(host: &Host<'_>, observation: &mut Observation, log: &str) {
         .filter_map(|serving| serving.status.members.as_ref());
     let listed = node.others(lists.flatten().map(to_voter).collect(), None);
     probe_new_peers(host, observation, PeerDiscovery::PeerMemberList, listed);
+    probe_peer_ports(host, observation);
     if verb == Verb::Doctor {
         observation.poll_rounds = readings::rounds(host, observation);
     }
@@ -134,7 +138,7 @@ fn probe_new_peers(
                 || (it.peer_urls.is_empty() && it.client_urls.contains(&peer.client_url))
         })
     });
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let probes = Vec::from_iter(
             voters.into_iter().map(|voter| scope.spawn(move || probe(host, source, voter))),
         );
@@ -168,7 +172,7 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
     } else {
         ServerKind::Named
     };
-    let (was_listening, reply) = std::thread::scope(|scope| {
+    let (was_listening, reply) = thread::scope(|scope| {
         let listening = scope.spawn(listens);
         let reply = host
             .member(&client_urls, whose)
@@ -188,9 +192,43 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
         name,
         discovered_via: source,
         peer_urls,
+        peer_port: PeerPort::NotProbed,
         reply,
+        snapshot_fault: None,
         local_data_comparison: Probed::Skipped,
         old_dir_comparisons: Vec::new(),
+    }
+}
+
+/// Finds out what this node's etcd would meet at each peer URL, unless it has a leader already.
+fn probe_peer_ports(host: &Host<'_>, observation: &mut Observation) {
+    if observation.local_etcd.status_if_serving().is_some() {
+        return;
+    }
+    thread::scope(|scope| {
+        for peer in &mut observation.peers {
+            scope.spawn(|| probe_peer_port(host, peer));
+        }
+    });
+}
+
+fn probe_peer_port(host: &Host<'_>, peer: &mut Peer) {
+    /// A member that has just started needs a moment to apply its WAL.
+    const REPLAY_TIME: Duration = Duration::from_secs(1);
+
+    peer.peer_port = host.dialer.peer_port(&peer.peer_urls);
+    if peer.peer_port == (PeerPort::Answers { has_cluster_version: false }) {
+        thread::sleep(REPLAY_TIME);
+        peer.peer_port = host.dialer.peer_port(&peer.peer_urls);
+    }
+
+    // etcd opens its peer port first and closes it last. One that has exited since the first probe
+    // must not look like one behind a firewall.
+    let has_exited = !peer.peer_port.is_usable()
+        && peer.has_open_client_port()
+        && !host.dialer.is_listening(&peer.client_url);
+    if has_exited {
+        (peer.reply, peer.is_listening) = (Reply::default(), false);
     }
 }
 
@@ -247,5 +285,6 @@ fn add_comparisons(host: &Host<'_>, observation: &mut Observation) {
                 peer.old_dir_comparisons.clone_from(&dirs);
             }
         }
+        sent_snapshot::add_faults(host, observation, &cluster);
     }
 }

@@ -14,6 +14,7 @@ use etcdsnap_engine::{
     jobs::{
         PlainWords, Words,
         doctor::{Answer, Options, doctor_with},
+        verify,
     },
     time::Time,
 };
@@ -27,7 +28,7 @@ use crate::{
             UnfinishedSwap,
         },
         requests::Verb,
-        retry,
+        retry, systemd,
     },
 };
 
@@ -39,6 +40,8 @@ pub enum Unchecked {
     NoFiles,
     /// etcd changed the files during every attempt to read them.
     Changing,
+    /// Only `verify` fitted between two writes of etcd. These are its findings.
+    OnlyVerified(Vec<Finding>),
     /// The error, with its advice.
     Failed(String),
 }
@@ -47,7 +50,7 @@ impl Unchecked {
     fn reason(&self) -> &str {
         match self {
             Self::NoFiles => "there are none",
-            Self::Changing => "etcd keeps writing",
+            Self::Changing | Self::OnlyVerified(_) => "etcd keeps writing",
             Self::Failed(error) => error,
         }
     }
@@ -58,6 +61,8 @@ impl std::fmt::Display for Unchecked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Changing => write!(f, "not checked, because {}", self.reason()),
+            Self::OnlyVerified(findings) if has_damage(findings) => f.write_str("damaged"),
+            Self::OnlyVerified(_) => f.write_str("healthy"),
             Self::NoFiles | Self::Failed(_) => f.write_str(self.reason()),
         }
     }
@@ -79,7 +84,7 @@ impl Diagnosis {
                 Error::is_due_to_changed_files,
             ) {
                 Err(_) if !data.has_db && !data.has_log => Err(Unchecked::NoFiles),
-                Err(error) if error.is_due_to_changed_files() => Err(Unchecked::Changing),
+                Err(error) if error.is_due_to_changed_files() => Err(verify_only(host, &paths[0])),
                 answer => answer.map_err(|error| Unchecked::Failed(engine_sentence(&error))),
             },
         ))
@@ -91,7 +96,12 @@ impl Diagnosis {
     }
 
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
-        self.0.iter().flat_map(|files| &files.members).flat_map(|member| &member.findings)
+        let verified = match &self.0 {
+            Err(Unchecked::OnlyVerified(findings)) => findings.as_slice(),
+            _ => &[],
+        };
+        let members = self.0.iter().flat_map(|files| &files.members);
+        members.flat_map(|member| &member.findings).chain(verified)
     }
 
     /// Summarises the diagnosis for the planner. A warning counts as damage if it keeps a stopped
@@ -113,20 +123,39 @@ impl Diagnosis {
             return Probed::Unknown(error);
         }
 
-        match &self.0 {
-            Err(why) => Probed::Unknown(why.reason().to_owned()),
-            Ok(answer) => Probed::Known(FileDiagnosis {
-                damage: damage.map(|it| it.without_loss().message),
-                is_content_intact: self.findings().all(|it| it.severity != Severity::Damage),
-                is_recoverable_without_backup: answer
-                    .recovery
-                    .as_ref()
-                    .is_some_and(|it| it.is_complete_and_intact()),
-                revision: answer.members.first().and_then(|it| it.revision),
-                keys: answer.members.first().and_then(|it| it.keys),
-            }),
-        }
+        let answer = match &self.0 {
+            Ok(answer) => Some(answer),
+            Err(Unchecked::OnlyVerified(_)) => None,
+            Err(why) => return Probed::Unknown(why.reason().to_owned()),
+        };
+        let member = answer.and_then(|it| it.members.first());
+        Probed::Known(FileDiagnosis {
+            damage: damage.map(|it| it.without_loss().message),
+            is_content_intact: !has_damage(self.findings()),
+            is_recoverable_without_backup: answer
+                .and_then(|it| it.recovery.as_ref())
+                .is_some_and(|it| it.is_complete_and_intact()),
+            revision: member.and_then(|it| it.revision),
+            keys: member.and_then(|it| it.keys),
+        })
     }
+}
+
+/// Checks the files at `path` without planning a recovery. That takes a fraction of the time if they
+/// are damaged, so it can succeed between two writes where the whole diagnosis cannot.
+fn verify_only(host: &Host<'_>, path: &Path) -> Unchecked {
+    let mut options = verify::Options::default();
+    options.reading = host.reading.clone();
+    let verify = || verify::verify(path, &options, &host.context.ui);
+    match retry(verify, Error::is_due_to_changed_files) {
+        Ok(verified) => Unchecked::OnlyVerified(verified.answer.findings),
+        Err(error) if error.is_due_to_changed_files() => Unchecked::Changing,
+        Err(error) => Unchecked::Failed(engine_sentence(&error)),
+    }
+}
+
+fn has_damage<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> bool {
+    findings.into_iter().any(|finding| finding.severity == Severity::Damage)
 }
 
 /// Adds what an unfinished swap has left, the old dirs, and the facts about the request's inputs.
@@ -161,10 +190,12 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, observation: &mut Observat
     (observation.old_dirs, observation.ignored_dirs) =
         (node.old_dirs(&host.reading), dropped::read());
     if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover | Verb::Restore)
+        || request.accepts_loss
         || !observation.old_dirs.is_empty()
     {
         observation.fresh_bootstrap =
             node.founding(&observation.old_dirs, &host.reading, &host.context.ui);
+        observation.served_before_bootstrap = served_before_bootstrap(host, observation);
     }
 
     let modified =
@@ -187,6 +218,17 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, observation: &mut Observat
         observation.inputs.must_copy_to_staging_dir =
             is_in_place || !Staging::is_on_same_mount(node, from);
     }
+}
+
+/// Searches the log of etcd's unit for a run in a cluster with the present id, before the bootstrap.
+/// A data dir that was created after that run counts as a new installation.
+fn served_before_bootstrap(host: &Host<'_>, observation: &Observation) -> Option<i64> {
+    let bootstrap = observation.fresh_bootstrap.as_ref()?.recent_start?;
+    let created = host.node.data_dir.metadata().and_then(|it| it.created()).ok()?;
+    // etcd logs this once in each run, when it first has a leader.
+    let pattern = format!("published.*{}", observation.cluster()?);
+    let period = Time::from(created).seconds()..bootstrap;
+    systemd::last_logged(host.node.unit.as_ref()?, &pattern, period)
 }
 
 /// Fingerprints an input, to detect a later change. It skips the node's own data, which the swap

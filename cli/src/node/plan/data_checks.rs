@@ -10,6 +10,7 @@ use etcdsnap_engine::internal::{
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
+    no_leader::RECOVER_FROM_EMPTY_CLUSTER,
     old_dirs::{OldDirWarning, data_dir_of, is_stale_at},
     only_copy::{may_snapshot_fail, save_step, warning_if_in_memory},
     types::NextStep,
@@ -181,7 +182,8 @@ impl NodeAdviser<'_> {
     }
 
     /// Advises a node whose etcd still serves from files that are gone. A member of a larger
-    /// cluster rejoins. A single voter saves its data first, and then recovers or restores from it.
+    /// cluster restarts on its db or rejoins. A single voter saves its data first, and then recovers
+    /// or restores from it.
     fn advise_on_vanished_files(&self) -> NodeAdvice {
         let node = self.node;
         let state = NodeState::NoData;
@@ -194,6 +196,17 @@ impl NodeAdviser<'_> {
         };
         if let Some(advice) = self.advise_renaming_db_back(state) {
             return advice;
+        }
+        if node.can_restart_on_deleted_db() {
+            let cause =
+                format!("{cause}. `node start` restarts etcd on a copy of the db that it uses");
+            return self.advise_start(state, &cause);
+        }
+        // If every member has lost its files, none can rejoin. A stop keeps each db for a recovery.
+        if node.has_deleted_db_open() && node.peers.iter().any(|it| it.snapshot_fault.is_some()) {
+            let cause =
+                format!("{cause}, and the cluster cannot send a snapshot. The stop copies the db");
+            return self.advise_command(state, &cause, self.request.with_command("node stop"));
         }
         if !node.is_only_voter() {
             return self.advise_rejoin(state, cause);
@@ -247,12 +260,19 @@ impl NodeAdviser<'_> {
     }
 
     pub fn check_no_accidental_bootstrap(&self) -> CheckOutcome {
-        if !self.node.was_bootstrapped_by_accident() {
-            return CheckOutcome::Passed;
+        if self.node.was_bootstrapped_by_accident() {
+            let cause = "etcd found no data and bootstrapped an empty cluster";
+            return CheckOutcome::Failed(self.advise_on_lost_data(cause));
         }
+        let Some((_, cause)) = self.node.data_lost_before_bootstrap() else {
+            return CheckOutcome::Passed;
+        };
 
-        let cause = "etcd found no data and bootstrapped an empty cluster";
-        CheckOutcome::Failed(self.advise_on_lost_data(cause))
+        let task = format!(
+            "{RECOVER_FROM_EMPTY_CLUSTER}. If you have emptied the cluster on purpose, run `{}`",
+            self.request.with_command("node start").with_flag("--accept-loss")
+        );
+        CheckOutcome::Failed(NodeAdvice::manual(NodeState::ConflictingClusters, cause, task))
     }
 
     /// Fails if etcd serves a copy of its data dir, and the original has acknowledged writes that

@@ -8,9 +8,12 @@ use etcdsnap_engine::{
     time::Time,
 };
 
-use crate::node::observation::{
-    ControlPlaneTroubleKind, Fault, FaultKind, ListedMember, MemberStatus, Observation, Peer,
-    PeerDiscovery, Probed, have_common_url, name_of,
+use crate::node::{
+    IgnoredDir,
+    observation::{
+        ControlPlaneTroubleKind, Fault, FaultKind, ListedMember, MemberStatus, Observation, Peer,
+        PeerDiscovery, Probed, have_common_url, name_of,
+    },
 };
 
 pub(super) const EMPTY_CLUSTER_REVISION: i64 = 1;
@@ -165,6 +168,26 @@ impl Observation {
     /// Returns whether the node has no data, or only that of an accidental bootstrap.
     pub fn has_lost_data(&self) -> bool {
         self.has_no_data() || self.was_bootstrapped_by_accident()
+    }
+
+    /// Returns whether this voter has only bootstrapped. It may have lost writes that it had
+    /// acknowledged, and would vote for any other member.
+    pub(super) fn is_stopped_empty_voter(&self) -> bool {
+        self.data.is_only_bootstrapped && !self.is_etcd_started() && self.voter_count() > Some(1)
+    }
+
+    /// Returns the loss of the data that this node served before its cluster of several members was
+    /// bootstrapped again, unless the user has accepted it.
+    pub(super) fn data_lost_before_bootstrap(&self) -> Option<(IgnoredDir, String)> {
+        let served = Time::from_seconds(self.served_before_bootstrap?);
+        let bootstrap = self.fresh_bootstrap.as_ref()?.recent_start?;
+        let lost_data = IgnoredDir::before_bootstrap(self.cluster(), bootstrap);
+        let description = format!(
+            "etcd found no data and bootstrapped an empty cluster at {}, although this node served one with the same id at {served}",
+            Time::from_seconds(bootstrap)
+        );
+        (!self.is_only_voter() && !self.ignored_dirs.contains(&lost_data))
+            .then_some((lost_data, description))
     }
 
     /// Returns the peers that are voters and have a leader, in whichever cluster.
@@ -350,6 +373,16 @@ impl MemberStatus {
     pub fn describe(&self) -> String {
         let keys = describe_key_count(self.keys);
         format!("cluster {} at {}, revision {}, {keys}", self.cluster, self.url, self.revision)
+    }
+
+    /// Returns whether this member may open its db again by its path to send a snapshot, as earlier
+    /// releases of bbolt do. If that db was deleted or replaced, it sends nothing, or the pages of
+    /// the other file.
+    pub fn sends_snapshot_by_path(&self) -> bool {
+        const MIN_SAFE_VERSION: &[u32] = &[3, 6, 16];
+
+        let version = self.details.as_ref().map_or("", |details| &details.version);
+        version_numbers(version).as_slice() < MIN_SAFE_VERSION
     }
 
     pub(super) fn is_single_member_cluster(&self) -> bool {

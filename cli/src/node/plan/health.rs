@@ -9,7 +9,10 @@ use super::{
     facts::{EMPTY_CLUSTER_REVISION, join_with_commas},
     types::NextStep,
 };
-use crate::node::{NodeRequest, Observation, observation::MemberStatus};
+use crate::node::{
+    NodeRequest, Observation,
+    observation::{MemberStatus, Probed},
+};
 
 enum CheckFn {
     Always(fn(&NodeAdviser<'_>) -> CheckOutcome),
@@ -165,8 +168,8 @@ impl HealthCheck {
     }
 }
 
-/// Describes a node that has passed all checks, and mentions an empty cluster or unreachable
-/// voters.
+/// Describes a node that has passed all checks, and mentions an empty cluster, files that could not
+/// be checked, or unreachable voters.
 fn describe_healthy_node(node: &Observation) -> String {
     let is_empty = node
         .local_etcd
@@ -178,9 +181,14 @@ fn describe_healthy_node(node: &Observation) -> String {
         "etcd is serving requests and has a leader"
     };
 
+    let local_state = match &node.file_diagnosis {
+        Probed::Unknown(why) => format!("{local_state}, but its files were not checked: {why}"),
+        _ => local_state.to_owned(),
+    };
+
     let margin = node.quorum_margin().unwrap_or_default();
     if margin.unreachable_voters.is_empty() {
-        return local_state.to_owned();
+        return local_state;
     }
 
     let names = join_with_commas(&margin.unreachable_voters);

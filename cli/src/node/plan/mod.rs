@@ -3,7 +3,8 @@
 //!
 //! Start at [`plan_request`], or at [`advise`] for `doctor`. A file uses only those before it here:
 //!
-//! 1. `types`, `facts`, `journal_status`, `old_dirs` and `only_copy` serve all commands.
+//! 1. `types`, `facts`, `journal_status`, `old_dirs`, `only_copy` and `peer_ports` serve all
+//!    commands.
 //! 2. `start`, `apply`, `staged`, `rejoin_losses` and `rejoin` plan single commands, and `planner`
 //!    chooses among them.
 //! 3. `advice` and `adviser` turn a problem into a command that the planner accepts.
@@ -23,6 +24,7 @@ mod no_leader;
 mod node_checks;
 mod old_dirs;
 mod only_copy;
+mod peer_ports;
 mod planner;
 mod rejoin;
 mod rejoin_losses;

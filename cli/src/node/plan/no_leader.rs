@@ -9,6 +9,7 @@ use super::{
     adviser::{BACKUP_PLACEHOLDER, NodeAdviser},
     facts::{ListedAddress, join_with_commas},
     old_dirs::data_dir_of,
+    peer_ports::NetworkFault,
     rejoin::require_no_failed_query,
     types::NextStep,
 };
@@ -17,6 +18,7 @@ use crate::node::observation::{FaultKind, Peer, PeerDiscovery, RejectedSetting, 
 /// Where the Debian package has the playbook.
 pub const PLAYBOOK_PATH: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml";
 
+pub(super) const RECOVER_FROM_EMPTY_CLUSTER: &str = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
 const ASK_FOR_OTHER_COPY: &str = "is there a copy of this data dir elsewhere, or did the cluster have other members? That data may be newer than your backup. If so, pass it to `etcdsnap recover --apply` instead";
 
 impl NodeAdviser<'_> {
@@ -80,7 +82,10 @@ impl NodeAdviser<'_> {
                 "this member is missing entries that it previously acknowledged".to_owned(),
             );
         }
-        None
+        self.node.is_stopped_empty_voter().then(|| {
+            "this member has only the entries of its bootstrap, as after a start on an empty disk"
+                .to_owned()
+        })
     }
 
     fn has_lost_acknowledged_entries(&self) -> bool {
@@ -133,6 +138,9 @@ impl NodeAdviser<'_> {
             let cause = "one member has bootstrapped an empty cluster";
             return self.advise_on_lost_quorum(NodeState::Down, cause);
         }
+        if let Some(risk) = node.describe_quorum_with_empty_voters() {
+            return self.advise_recovering_cluster(risk);
+        }
         if node.is_kept_stopped {
             let cause = "this node remains stopped after `node stop`";
             return self.advise_start(NodeState::Stopped, cause);
@@ -152,6 +160,10 @@ impl NodeAdviser<'_> {
             return self.advise_on_lost_quorum(NodeState::Starting, "etcd is running on this node");
         }
 
+        if let Some(fault) = node.network_fault() {
+            let cause = format!("etcd has no leader, and {}", fault.cause);
+            return NodeAdvice::manual(NodeState::Starting, cause, fault.task);
+        }
         let cause = format!("etcd is running, but has no leader yet{kill_note}");
         let task = format!(
             "if the db is large, wait several minutes for it to load. Otherwise, check the network between {} and the other members, and their peer certificates",
@@ -163,6 +175,11 @@ impl NodeAdviser<'_> {
     /// Advises running the playbook on all members, because only the data of all nodes shows
     /// whether a quorum can start.
     fn advise_on_lost_quorum(&self, local_state: NodeState, cause: &str) -> NodeAdvice {
+        if self.node.listed_address() == ListedAddress::Current
+            && let Some(fault) = self.node.network_fault()
+        {
+            return self.advise_on_network_fault(&fault, cause);
+        }
         if let Err(refusal) = require_no_failed_query(&self.node.peers) {
             let cause = format!("another member could not be queried, and {cause}");
             return self.advise_on_refusal(
@@ -183,14 +200,29 @@ impl NodeAdviser<'_> {
             return self.advise_on_changed_addresses();
         }
 
-        // From here, a quorum behind a broken network looks like one that is down.
+        // From here, a quorum behind a firewall that drops everything looks like one that is down.
         let peer_problem = if self.node.peers.iter().any(Peer::is_running) {
             "no other member reports a leader"
         } else {
             "the other members are down or unreachable from this node"
         };
+        self.advise_recovering_cluster(format!("{peer_problem}, and {cause}"))
+    }
+
+    fn advise_recovering_cluster(&self, cause: String) -> NodeAdvice {
         let step = NextStep::Playbook(self.build_playbook_command(&self.node.peers));
-        NodeAdvice::new(NodeState::NoQuorum, format!("{peer_problem}, and {cause}"), step)
+        NodeAdvice::new(NodeState::NoQuorum, cause, step)
+    }
+
+    /// Advises repairing the network or the settings, because a recovered cluster would fail in the
+    /// same way.
+    fn advise_on_network_fault(&self, fault: &NetworkFault, local_cause: &str) -> NodeAdvice {
+        let mut task = format!("{}. Then run doctor again", fault.task);
+        if fault.may_be_lost_machine {
+            let playbook = self.build_playbook_command(&self.node.peers);
+            task += &format!(". If that machine no longer exists, run `{playbook}` instead");
+        }
+        NodeAdvice::manual(NodeState::NoQuorum, format!("{}, and {local_cause}", fault.cause), task)
     }
 
     /// Advises a node that lacks its listed address. Members call each other at the URLs in the
@@ -263,7 +295,7 @@ impl NodeAdviser<'_> {
         let peers_share_accidental_cluster =
             self.node.was_bootstrapped_by_accident() && self.has_joinable_cluster();
         if peers_share_accidental_cluster {
-            let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
+            let task = RECOVER_FROM_EMPTY_CLUSTER;
             return NodeAdvice::manual(NodeState::ConflictingClusters, cause, task);
         }
         if self.node.peers.iter().any(|peer| peer.discovered_via == PeerDiscovery::LocalVoterList) {

@@ -8,13 +8,10 @@ use std::path::{Path, PathBuf};
 
 use etcdsnap_engine::internal::{node::Action, shell};
 
-use super::{
-    facts::version_numbers,
-    types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind},
-};
+use super::types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind};
 use crate::node::{
     NodeRequest, Observation, Verb,
-    observation::{Place, ServedDb},
+    observation::{MemberStatus, Place, ServedDb},
 };
 
 /// The file name for the snapshot of an etcd that serves from deleted files.
@@ -33,6 +30,17 @@ impl Observation {
             ServedDb::Deleted => true,
             ServedDb::Hidden | ServedDb::NotFound => self.other_dir_in_use().is_none(),
         }
+    }
+
+    /// Returns whether this member of a larger cluster lacks only its deleted db. A restart on the
+    /// copy of that db then repairs it, without help from the other members.
+    pub(super) fn can_restart_on_deleted_db(&self) -> bool {
+        let is_wal_in_use = self.data.has_log && self.data.has_wal_start && self.data.is_running;
+        self.has_deleted_db_open()
+            && is_wal_in_use
+            && self.local_etcd.status().is_some_and(|it| Some(it.cluster) == self.data.cluster)
+            && !self.is_only_voter()
+            && !self.rescue.is_data_dir_full
     }
 
     pub(super) fn serves_hidden_db(&self) -> bool {
@@ -167,17 +175,9 @@ fn unsaved_db_refusal(node: &Observation, request: &NodeRequest) -> PlanRefusal 
 
 /// Returns whether the data must come from the deleted file, because etcd cannot send a snapshot of
 /// it.
-///
-/// Earlier releases of bbolt open the db again by its path for a snapshot, so etcd would send
-/// nothing, or the pages of the file that has replaced it.
 pub(super) fn may_snapshot_fail(node: &Observation) -> bool {
-    const MIN_SAFE_VERSION: &[u32] = &[3, 6, 16];
-
-    let details = node.local_etcd.status().and_then(|local| local.details.as_ref());
-    let version = details.map_or("", |details| &details.version);
-    let is_known_to_work = version_numbers(version).as_slice() >= MIN_SAFE_VERSION;
-
-    node.has_deleted_db_open() && !is_known_to_work
+    node.has_deleted_db_open()
+        && node.local_etcd.status().is_none_or(MemberStatus::sends_snapshot_by_path)
 }
 
 /// Returns the step that saves the data of the running etcd: a snapshot, or a read of the deleted

@@ -63,9 +63,11 @@ pub(super) fn plan_rejoin(
         return Ok(plan);
     }
 
-    require_quorum_without_node(node, &groups)?;
+    require_quorum_without_node(node, &groups, now_serving)?;
     require_compatible_version(node, cluster)?;
     require_reachable_peer_url(node, contact.peer, &groups.serving_voters)?;
+    require_network(node, &groups)?;
+    require_snapshot(node, cluster)?;
     if let Some(obstacle) = describe_add_learner_blocker(request, &groups.unreachable_or_learners) {
         if !is_safe_to_wait(node, &groups, now_serving) {
             return Err(PlanRefusal::new(RefusalKind::CannotJoin, obstacle));
@@ -273,18 +275,60 @@ fn is_own_stopped_member(
 fn require_quorum_without_node(
     node: &Observation,
     groups: &MemberGroups<'_>,
+    now_serving: Serving,
 ) -> Result<(), PlanRefusal> {
-    if is_quorum(groups.serving_voters.len(), groups.voter_count) {
+    // A member that still serves votes for its own removal, so one of two members can be replaced.
+    // The other one then has the only copy for a while, which only a broken member justifies.
+    let is_broken = node.file_damage().is_some() || node.serves_unsaved_db() || !node.data.has_log;
+    let is_removed_first = is_broken
+        && now_serving == Serving::SameCluster
+        && groups.voter_count == 2
+        && groups.replaced_by_this_node.iter().any(|member| !member.is_learner);
+    if is_quorum(groups.serving_voters.len() + usize::from(is_removed_first), groups.voter_count) {
         return Ok(());
     }
 
     require_no_failed_query(&node.peers)?;
+    let step = if groups.serving_voters.len() + 1 < groups.voter_count {
+        "Bring another member back online first"
+    } else {
+        "Add a third member first, or stop both members and recover from the data that you want to keep"
+    };
     let message = format!(
-        "the other members have no quorum without this node: {} of {} would remain. Bring another member back online first",
+        "the other members have no quorum without this node: {} of {} would remain. {step}",
         groups.serving_voters.len(),
         counted(groups.voter_count as u64, "voting member", "voting members")
     );
     Err(PlanRefusal::new(RefusalKind::NoQuorum, message))
+}
+
+/// Refuses if a new member on this node could reach none of the voters.
+fn require_network(node: &Observation, groups: &MemberGroups<'_>) -> Result<(), PlanRefusal> {
+    let faults: Option<Vec<_>> = groups
+        .serving_voters
+        .iter()
+        .map(|voter| node.peer_at_address_of(voter)?.network_fault())
+        .collect();
+    let Some(fault) = faults.into_iter().flatten().next() else { return Ok(()) };
+
+    let message = format!("this node cannot join yet, because {}: {}", fault.cause, fault.task);
+    Err(PlanRefusal::new(RefusalKind::CannotJoin, message))
+}
+
+/// Refuses if the leader could not send its data to the learner.
+fn require_snapshot(node: &Observation, cluster: &MemberStatus) -> Result<(), PlanRefusal> {
+    for ServingPeer { peer, status } in node.serving_peers() {
+        if let Some(fault) = &peer.snapshot_fault
+            && (status.is_in_cluster_with(cluster) || status.url == cluster.url)
+        {
+            let message = format!(
+                "{name} cannot send the data to a new member, because {fault}. Its db may have been deleted or replaced: run `etcdsnap doctor` on {name} first",
+                name = peer.name
+            );
+            return Err(PlanRefusal::new(RefusalKind::CannotJoin, message));
+        }
+    }
+    Ok(())
 }
 
 /// Explains why etcd would refuse to add a learner, or returns `None` if no member is in the way.

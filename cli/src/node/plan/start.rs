@@ -47,8 +47,8 @@ pub(super) fn quorum_warning(node: &Observation) -> Option<String> {
     ))
 }
 
-/// Plans `node start` on the current data. If etcd already runs, the plan repairs the control plane
-/// and starts what is still stopped.
+/// Plans `node start` on the current data. If etcd already runs, the plan returns its deleted db to
+/// the data dir, or repairs the control plane and starts what is still stopped.
 pub(super) fn plan_start(
     node: &Observation,
     request: &NodeRequest,
@@ -57,13 +57,30 @@ pub(super) fn plan_start(
     require_membership(node, request)?;
     if !node.is_etcd_started() && !request.accepts_loss {
         require_no_newer_data_dir(node, request)?;
+        require_no_empty_voter(node, request)?;
     }
 
     let mut plan = NodePlan::default();
-    if node.is_etcd_started() {
-        plan.actions = control_plane_repairs(node);
+    if node.can_restart_on_deleted_db() {
+        let (stop, start) = (node.settings.layout.stop(), start_without_stop(node));
+        plan.actions = [stop, vec![Action::ReturnDb], start].concat();
+        plan.warnings.extend(quorum_warning(node).map(|it| it + " until this member has started"));
+    } else {
+        if node.is_etcd_started() {
+            plan.actions = control_plane_repairs(node);
+        }
+        plan.actions.extend(actions_to_start(node, node.is_etcd_started()));
     }
-    plan.actions.extend(actions_to_start(node, node.is_etcd_started()));
+
+    if let Some(risk) = node.describe_quorum_with_empty_voters() {
+        plan.add_loss(risk);
+    }
+    if request.accepts_loss
+        && let Some((lost_data, description)) = node.data_lost_before_bootstrap()
+    {
+        plan.add_loss(description);
+        plan.dirs_to_ignore_after_consent.push(lost_data);
+    }
 
     if let Some(fault) = node.fault(FaultKind::DiskFull) {
         plan.add_warning(&fault.cause);
@@ -134,6 +151,18 @@ fn require_no_newer_data_dir(node: &Observation, request: &NodeRequest) -> Resul
         data_dir_of(newer_dir).display(),
         node.settings.data_dir.display()
     );
+    Err(PlanRefusal::new(RefusalKind::DataLoss, message).suggest(request.with_command("doctor")))
+}
+
+/// Refuses a start after which a voter that has lost its data could decide an election.
+fn require_no_empty_voter(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefusal> {
+    let message = if node.is_stopped_empty_voter() {
+        "this member has only the entries of its bootstrap, so it could help to elect a leader that lacks acknowledged writes. If the whole cluster is new, add --accept-loss".to_owned()
+    } else if let Some(risk) = node.describe_quorum_with_empty_voters() {
+        risk
+    } else {
+        return Ok(());
+    };
     Err(PlanRefusal::new(RefusalKind::DataLoss, message).suggest(request.with_command("doctor")))
 }
 

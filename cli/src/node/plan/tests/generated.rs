@@ -8,7 +8,7 @@ use etcdsnap_engine::{
 use fastrand::Rng;
 
 use crate::{
-    live::ProbeError,
+    live::{PeerPort, ProbeError},
     node::{IgnoredDir, Journal, NodeRequest, observation::*},
 };
 
@@ -113,6 +113,17 @@ impl ObservationGenerator {
         self.random.choice(choices).unwrap()
     }
 
+    fn random_peer_port(&mut self) -> PeerPort {
+        let fault = self.pick([
+            PeerPort::Unresolved,
+            PeerPort::Silent,
+            PeerPort::Filtered,
+            PeerPort::OtherScheme,
+            PeerPort::Answers { has_cluster_version: false },
+        ]);
+        if self.one_in(10) { fault } else { PeerPort::Open }
+    }
+
     fn random_cluster_id(&mut self) -> ClusterId {
         ClusterId(if self.one_in(7) { 2 } else { 1 })
     }
@@ -176,7 +187,9 @@ impl ObservationGenerator {
                 client_url: format!("c{id}"),
                 peer_urls,
                 is_listening: reply.is_port_closed() == self.one_in(12),
+                peer_port: self.random_peer_port(),
                 reply,
+                snapshot_fault: self.one_in(20).then(|| "empty".into()),
                 local_data_comparison: Probed::Known(WriteComparison {
                     cluster_origin: origin,
                     local_only_key_count: self.one_in(8).into(),

@@ -26,6 +26,8 @@ pub enum Action {
     SetAside,
     /// Move the next data into its place.
     MoveIn,
+    /// Give the copy of the deleted db that etcd was using the name of the db.
+    ReturnDb,
     /// Move the manifests of etcd's clients out of the kubelet's sight.
     WithholdPods,
     /// End the hold of this unit, and start it.

@@ -84,6 +84,12 @@ pub struct Data {
     /// The peer URLs under which the member list has this member. Other members call it there.
     #[serde(default)]
     pub peer_urls: Vec<String>,
+    /// Whether etcd is stopped, and its WAL ends with the entries of a bootstrap.
+    #[serde(default)]
+    pub is_only_bootstrapped: bool,
+    /// Whether the WAL begins with its first segment, or a raft snapshot replaces the purged ones.
+    #[serde(default)]
+    pub has_wal_start: bool,
 }
 
 /// The writes that a node has after some revision. Compactions may have removed others.
@@ -131,7 +137,7 @@ impl Node {
     }
 
     /// Describes the node's files. It reads a few pages of the db, and reads the log only if the db
-    /// lists no voters.
+    /// is empty or lists no voters.
     ///
     /// # Errors
     /// If a directory cannot be listed.
@@ -143,11 +149,17 @@ impl Node {
         let voters = self.voters(&files, reading);
         let own_voter =
             voters.iter().flatten().find(|voter| member.is_some() && voter.id == member);
+        let is_running = datadir::is_running(&files) == Some(true);
+        let has_first_segment = files.segments.iter().any(|(name, _)| name.sequence == 0);
         Ok(Data {
+            is_only_bootstrapped: !is_running
+                && revision == Some(1)
+                && ends_with_bootstrap(&files, reading),
+            has_wal_start: has_first_segment || !files.snapfiles.is_empty(),
             peer_urls: own_voter.map(|voter| voter.peer_urls.clone()).unwrap_or_default(),
             has_db: datadir::is_there(&files.db)?,
             has_log: !files.segments.is_empty(),
-            is_running: datadir::is_running(&files) == Some(true),
+            is_running,
             cluster: identity.map(|it| it.cluster),
             member,
             revision,
@@ -249,6 +261,16 @@ impl Node {
             _ => error.with_message_prefix("etcd must not be started with this data"),
         })
     }
+}
+
+/// Whether no leader has added an entry to the WAL of `files` since etcd created it on an empty data
+/// dir. The entries of a bootstrap have the term 1, and the first election begins the term 2.
+fn ends_with_bootstrap(files: &MemberFiles, reading: &Options) -> bool {
+    files.segments.len() == 1
+        && reading.open_raft_files(files).is_ok_and(|raft| {
+            let log = raft.as_log();
+            log.restored().is_none() && log.entries.last().is_some_and(|last| last.entry.term == 1)
+        })
 }
 
 /// Like [`Node::query_store`], for the member dir `member`.

@@ -124,6 +124,8 @@ pub struct Certificates {
     pub server: Option<PathBuf>,
     /// Certificates and their keys that etcd may accept from a client, the most likely first.
     pub clients: Vec<(PathBuf, PathBuf)>,
+    /// The certificate and key with which etcd connects to its peers.
+    pub peer: Option<(PathBuf, PathBuf)>,
     /// All certificates without which etcd or the API server fails.
     pub needed: Vec<PathBuf>,
 }

@@ -124,6 +124,9 @@ impl OldDir {
 pub struct Founding {
     /// Whether it began in the last day, after another history that an [`OldDir`] holds.
     pub follows_old_dir: bool,
+    /// When it began, in Unix seconds, if that was in the last day. It is `None` if the leader has
+    /// sent a snapshot since, because the cluster may then be older than the WAL shows.
+    pub recent_start: Option<i64>,
     /// Whether a client has written anything that Kubernetes does not write by itself.
     pub is_used: bool,
     /// Whether it lacks the configuration that `kubeadm init` stores.
@@ -401,8 +404,10 @@ impl Node {
                         .is_none()
                 })
         };
-        let follows_old_dir = Time::from(now).seconds() - founded_at < DAY_SECONDS
-            && old.first().is_some_and(is_earlier);
+        let is_recent = Time::from(now).seconds() - founded_at < DAY_SECONDS;
+        let follows_old_dir = is_recent && old.first().is_some_and(is_earlier);
+        let has_every_entry =
+            log.entries.last().is_some_and(|last| last.index == log.entries.len() as u64);
 
         // The log counts too, because etcd may have created the db in place of a lost one.
         let logged = self.logged_writes(&log);
@@ -417,6 +422,7 @@ impl Node {
             );
             Ok(Founding {
                 follows_old_dir,
+                recent_start: (is_recent && has_every_entry).then_some(founded_at),
                 // Somebody may have deleted every key.
                 is_used: !keys.is_empty() || (view.all_keys().is_empty() && view.revision() > 1),
                 lacks_kubeadm_config: !all_keys.contains(

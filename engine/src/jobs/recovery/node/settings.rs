@@ -235,6 +235,8 @@ impl Certificates {
         Self {
             authority: launcher.file("--trusted-ca-file"),
             server: launcher.file("--cert-file"),
+            peer: pair("--peer-client-cert-file", "--peer-client-key-file")
+                .or_else(|| pair("--peer-cert-file", "--peer-key-file")),
             clients: own.into_iter().flatten().collect(),
             needed: needed.into_iter().filter_map(|flag| launcher.file(flag)).collect(),
         }

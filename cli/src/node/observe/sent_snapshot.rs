@@ -1,0 +1,96 @@
+//! Checks that a cluster can send its data to a new member, before a rejoin removes the old one.
+
+use std::{fs::File, io::Write as _, os::fd::AsRawFd as _, path::PathBuf, slice};
+
+use anyhow::{Context as _, Result};
+use etcdsnap_engine::{
+    ErrorKind,
+    finding::{Place, Severity},
+    internal::node::revision_in,
+    jobs::verify::{Options, verify},
+    progress::Progress as _,
+};
+
+use crate::{
+    live::ServerKind,
+    node::{
+        Host,
+        observation::{MemberStatus, Observation, Peer},
+        requests::Verb,
+    },
+};
+
+/// `doctor` leaves the check of a larger db to the rejoin itself.
+const MAX_DOCTOR_DB_BYTES: u64 = 256 << 20;
+
+/// Sets [`Peer::snapshot_fault`] for the leader of `cluster`. If this node is the leader, any other
+/// voter may succeed it.
+pub(super) fn add_faults(host: &Host<'_>, observation: &mut Observation, cluster: &MemberStatus) {
+    let status_of = |peer: &Peer| {
+        let status = peer.reply.status_if_serving().filter(|_| !peer.reply.is_learner())?;
+        (status.is_in_cluster_with(cluster) || status.url == cluster.url).then(|| status.clone())
+    };
+    let is_leader = |status: &MemberStatus| status.details.iter().any(|it| it.is_leader);
+    let is_leader_known = observation.peers.iter().filter_map(status_of).any(|it| is_leader(&it));
+
+    for peer in &mut observation.peers {
+        if let Some(status) = status_of(peer)
+            && (is_leader(&status) || !is_leader_known)
+            && status.sends_snapshot_by_path()
+            && status.permission_error.is_none()
+        {
+            // An error of this node or of the connection says nothing about the member's db.
+            peer.snapshot_fault = find_fault(host, &status).ok().flatten();
+        }
+    }
+}
+
+/// Receives a snapshot into a file without a name, and returns what is wrong with it.
+fn find_fault(host: &Host<'_>, member: &MemberStatus) -> Result<Option<String>> {
+    let db_bytes = member.details.as_ref().context("no status")?.db_bytes;
+    if host.request.verb == Verb::Doctor && db_bytes > MAX_DOCTOR_DB_BYTES {
+        return Ok(None);
+    }
+    host.node.require_space(Some(db_bytes))?;
+    let directory = host.node.data_dir.ancestors().find(|it| it.is_dir()).context("no dir")?;
+    let mut file = tempfile::tempfile_in(directory)?;
+
+    let Ok(sender) = host.member(slice::from_ref(&member.url), ServerKind::Named) else {
+        return Ok(None);
+    };
+    sender.remote.snapshot(|part| {
+        host.context.ui.go_on()?;
+        Ok(file.write_all(part)?)
+    })?;
+    describe_fault(host, &file, member.revision)
+}
+
+/// Looks only for what another file in the place of the db causes. Damaged records are the same on
+/// all members, so they are no reason to keep a node out of its cluster.
+fn describe_fault(
+    host: &Host<'_>,
+    snapshot: &File,
+    served_revision: i64,
+) -> Result<Option<String>> {
+    let path = PathBuf::from(format!("/proc/self/fd/{}", snapshot.as_raw_fd()));
+    let mut options = Options::default();
+    options.reading.access = host.reading.access;
+
+    let Some(revision) = revision_in(&path, &options.reading) else {
+        return Ok(Some("its snapshot is empty or unreadable".to_owned()));
+    };
+    if revision < served_revision {
+        return Ok(Some(format!(
+            "its snapshot has revision {revision}, although it serves revision {served_revision}"
+        )));
+    }
+    let has_damaged_pages = match verify(&path, &options, &host.context.ui) {
+        Ok(verified) => verified.answer.findings.iter().any(|finding| {
+            finding.severity == Severity::Damage
+                && !matches!(finding.place, Place::Record { .. } | Place::Revision { .. })
+        }),
+        Err(error) if error.kind() == ErrorKind::Damage => true,
+        Err(error) => return Err(error.into()),
+    };
+    Ok(has_damaged_pages.then(|| "its snapshot has damaged pages".to_owned()))
+}
