@@ -366,7 +366,8 @@ impl Error {
             Cause::Archive(
                 archive::Error::Bomb { .. }
                 | archive::Error::Endless { .. }
-                | archive::Error::LongJson { .. },
+                | archive::Error::LongJson { .. }
+                | archive::Error::LongStream { .. },
             ) => Some(Hint::MostBytes),
             Cause::Archive(archive::Error::Plaintext { .. }) => Some(Hint::Plaintext),
             Cause::Archive(archive::Error::Truncated | archive::Error::Tampered { .. }) => {

@@ -137,12 +137,13 @@ impl<'p> Reader<'p> {
     ///
     /// # Errors
     /// As [`Reader::open`], and if the stream fails or times out, or the copy cannot be written.
+    /// Also if the stream is longer than its content allows, because it may be endless.
     pub fn from_reader(
         mut from: impl Read,
         reading: &Options,
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
-        let unpacking = reading.unpacking.with_stream(&mut from, progress);
+        let unpacking = reading.unpacking.with_stream(&mut from, reading.salvage, progress);
         let unpacking = unpacking
             .map_err(|error| Error::new(error).with_message_prefix("cannot copy the stream"))?;
         Self::open_with("-", &Options { unpacking, ..reading.clone() }, progress)

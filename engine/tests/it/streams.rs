@@ -131,3 +131,17 @@ fn a_restore_refuses_a_download_that_ends_before_its_checksum() {
     options.skip_hash_check = true;
     backup.restore(&options).unwrap();
 }
+
+#[test]
+fn a_stream_may_be_as_long_as_the_callers_limit() {
+    let mut reading = Options::default();
+    reading.unpacking.limit(Some(SNAPSHOT.len() as u64));
+    assert!(
+        Reader::from_reader(SNAPSHOT, &reading, &Silent).unwrap().verify().unwrap().answer.sound
+    );
+
+    let mut zeros = io::repeat(0).take(16 << 20);
+    let error = Reader::from_reader(SNAPSHOT.chain(&mut zeros), &reading, &Silent).err().unwrap();
+    assert_eq!(error.next(), Some(Hint::MostBytes));
+    assert!(zeros.limit() > 0);
+}

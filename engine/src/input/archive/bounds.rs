@@ -5,6 +5,10 @@ use crate::{base::raw::Raw, formats::bolt::meta};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
+/// The highest limit that applies unless the caller raises it.
+const HIGHEST_BYTES: u64 = 64 * GIB;
+/// How many bytes may follow the end of a db, or of a tar or zip file in a stream.
+pub(super) const SLACK_BYTES: u64 = 128 * MIB;
 
 /// The bounds for one stored file.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +30,7 @@ impl Bounds {
     /// The limit for a tar or zip archive. It is at least 1 GiB, because even a new data dir has
     /// 144 MB, most of them zeros.
     pub fn archive_limit(self) -> u64 {
-        let by_ratio = self.stored_bytes.saturating_mul(1000).clamp(GIB, 64 * GIB);
+        let by_ratio = self.stored_bytes.saturating_mul(1000).clamp(GIB, HIGHEST_BYTES);
         self.given_bytes.unwrap_or(by_ratio.max(self.stored_bytes))
     }
 
@@ -35,7 +39,12 @@ impl Bounds {
         self.container_limit().min(self.archive_limit())
     }
 
-    /// The limit for a JSON dump, which needs about four times its length in memory.
+    /// The limit for standard input or another stream, whatever its content is.
+    pub fn pipe_limit(self) -> u64 {
+        self.given_bytes.unwrap_or(HIGHEST_BYTES)
+    }
+
+    /// The limit for a JSON dump, which is loaded into memory.
     pub fn json_limit(self) -> u64 {
         self.given_bytes.unwrap_or(256 * MIB)
     }
@@ -46,20 +55,25 @@ impl Bounds {
         if plain_bytes > most_bytes { Err(bomb) } else { Ok(()) }
     }
 
-    /// Refuses a file that goes on long after the database that its meta pages describe. bbolt
-    /// allocates 16 MiB ahead, and a crash can leave the pages of an unfinished commit.
+    /// Refuses a file that goes on long after the database that its meta pages describe.
     pub fn require_near_db_size(
         self,
         db_bytes: Option<u64>,
         plain_bytes: u64,
     ) -> Result<(), Error> {
         match db_bytes.filter(|_| self.given_bytes.is_none()) {
-            Some(db_bytes) if plain_bytes > db_bytes.saturating_add(db_bytes / 4 + 128 * MIB) => {
+            Some(db_bytes) if plain_bytes > db_limit(db_bytes) => {
                 Err(Error::Endless { db_bytes, plain_bytes })
             }
             _ => Ok(()),
         }
     }
+}
+
+/// The limit for a file whose meta pages describe a db of `db_bytes`. bbolt allocates 16 MiB ahead,
+/// and a crash can leave the pages of an unfinished commit.
+pub(super) fn db_limit(db_bytes: u64) -> u64 {
+    db_bytes.saturating_add(db_bytes / 4 + SLACK_BYTES)
 }
 
 /// The size of the database that begins with `head`, if it has a valid meta page.

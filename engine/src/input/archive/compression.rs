@@ -32,7 +32,9 @@ pub fn decompressing<'i>(
     };
 
     // Reading ahead shows the length of a short pipe, which then has the same limit as a file.
-    input.by_ref().take(STEP as u64).read_to_end(&mut head)?;
+    if given_bytes.is_none() {
+        input.by_ref().take(STEP as u64).read_to_end(&mut head)?;
+    }
     let bounds = Bounds { stored_bytes: file_bytes.max(head.len() as u64), given_bytes };
     Ok((compression.decoder(io::Cursor::new(head).chain(input))?, bounds.stream_limit()))
 }

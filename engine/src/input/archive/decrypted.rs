@@ -1,25 +1,36 @@
 //! The content of an encrypted file, which several threads decrypt at once.
 
 use std::{
-    io::{self, BufReader, Read as _, Seek as _, SeekFrom},
+    io::{self, BufReader, Read, Seek as _, SeekFrom},
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use age::{DecryptError, Decryptor, Identity, secrecy::ExposeSecret as _, stream::StreamReader};
 use age_core::format::{FileKey, Stanza};
 
-use super::{Error, stream::Cursor, unpacking::BadBlock, work_factor};
+use super::{Error, age_header::WholeHeader, stream::Cursor, unpacking::BadBlock, work_factor};
 use crate::{base::progress::Silent, input::container::ReadAt};
 
 /// age authenticates each block of this many bytes on its own.
 const BLOCK_BYTES: u64 = 64 << 10;
 
 /// A reader of the encrypted bytes.
-type Ciphertext = BufReader<Cursor<'static, Arc<dyn ReadAt>>>;
+type Ciphertext = WholeHeader<BufReader<Cursor<'static, Arc<dyn ReadAt>>>>;
+
+/// The keys to try on a file, and the error if none of them fits.
+pub(super) type Keys = (Vec<Arc<dyn Identity + Send + Sync>>, Error);
 
 /// Reads the header of `file`.
 pub(super) fn header(file: &Arc<dyn ReadAt>) -> Result<Decryptor<Ciphertext>, DecryptError> {
-    Decryptor::new_buffered(BufReader::new(Cursor::new(Arc::clone(file), &Silent)))
+    Decryptor::new_buffered(WholeHeader(BufReader::new(Cursor::new(Arc::clone(file), &Silent))))
+}
+
+/// Starts to decrypt the stream with this `header` from its beginning to its end.
+pub(super) fn in_order<R: Read>(
+    header: Result<Decryptor<R>, DecryptError>,
+    (keys, wrong_key_error): Keys,
+) -> Result<StreamReader<R>, Error> {
+    FileKeyCache { keys, file_key: OnceLock::new() }.reader(header, wrong_key_error)
 }
 
 /// An identity that remembers the key of one file. Only the first reader of that file tries the
@@ -53,11 +64,11 @@ impl Identity for FileKeyCache {
 
 impl FileKeyCache {
     /// Starts to decrypt the file with this `header`. Returns `wrong_key_error` if no key fits.
-    fn reader(
+    fn reader<R: Read>(
         &self,
-        header: Result<Decryptor<Ciphertext>, DecryptError>,
+        header: Result<Decryptor<R>, DecryptError>,
         wrong_key_error: Error,
-    ) -> Result<StreamReader<Ciphertext>, Error> {
+    ) -> Result<StreamReader<R>, Error> {
         let reader = header.and_then(|it| it.decrypt(std::iter::once(self as &dyn Identity)));
         reader.map_err(|error| match error {
             DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => wrong_key_error,
@@ -93,7 +104,7 @@ impl Decrypted {
     pub fn open(
         file: Arc<dyn ReadAt>,
         header: Result<Decryptor<Ciphertext>, DecryptError>,
-        (keys, wrong_key_error): (Vec<Arc<dyn Identity + Send + Sync>>, Error),
+        (keys, wrong_key_error): Keys,
         bad_block: BadBlock,
     ) -> Result<Self, Error> {
         let key_cache = FileKeyCache { keys, file_key: OnceLock::new() };

@@ -68,17 +68,28 @@ pub enum Error {
         plain_bytes: u64,
     },
     /// A JSON text is too long to be loaded.
-    #[error(
-        "the JSON text is longer than the limit of {most_bytes} bytes for a dump, which needs about four times its length in memory"
-    )]
+    #[error("the JSON text is longer than the limit of {most_bytes} bytes for a dump")]
     LongJson {
         /// The limit.
         most_bytes: u64,
     },
-    /// Standard input was not read to its end, because its beginning has no supported format. The
-    /// text says what that beginning is.
+    /// A stream was not read to its end, because it is longer than its content allows.
     #[error(
-        "standard input does not begin like a supported input, so only its first MiB was read. That part is {0}. To examine all of it, save it to a file and pass that file"
+        "stopped reading a stream that may be endless at the limit of {most_bytes} bytes: {reason}"
+    )]
+    LongStream {
+        /// The limit.
+        most_bytes: u64,
+        /// Why the limit applies.
+        reason: &'static str,
+    },
+    /// The header of an encrypted file is too large to be read.
+    #[error("the age header is over the limit of 1,024 recipients or 2 MiB")]
+    LongHeader,
+    /// A stream was not read to its end, because its beginning has no supported format. The text
+    /// says what that beginning is.
+    #[error(
+        "the stream does not begin like a supported input, so only the first MiB of its content was read. That part is {0}. To examine all of it, save it to a file and pass that file"
     )]
     UnknownStream(String),
     /// An archive has more than this many backups, or files of one member.
@@ -195,7 +206,12 @@ impl Error {
     pub(super) fn duplicate(&self) -> Self {
         match self {
             Self::Interrupted(interrupted) => Self::Interrupted(*interrupted),
-            Self::LongJson { most_bytes } => Self::LongJson { most_bytes: *most_bytes },
+            &Self::LongJson { most_bytes } => Self::LongJson { most_bytes },
+            &Self::LongStream { most_bytes, reason } => Self::LongStream { most_bytes, reason },
+            &Self::Endless { db_bytes, plain_bytes } => Self::Endless { db_bytes, plain_bytes },
+            &Self::MissingFeature { format, feature } => Self::MissingFeature { format, feature },
+            Self::UnknownStream(format) => Self::UnknownStream(format.clone()),
+            Self::NoIdentity => Self::NoIdentity,
             _ => {
                 let first: &(dyn std::error::Error + 'static) = self;
                 let causes = successors(Some(first), |&error| error.source());
@@ -208,6 +224,24 @@ impl Error {
     /// Whether the file is encrypted for a key that the caller does not have.
     pub(crate) fn lacks_key(&self) -> bool {
         matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
+    }
+
+    /// Whether the content of a stream is over a limit, so that its rest is not read.
+    pub(super) fn is_over_limit(&self) -> bool {
+        matches!(
+            self,
+            Self::Endless { .. }
+                | Self::LongJson { .. }
+                | Self::LongStream { .. }
+                | Self::LongHeader
+                | Self::UnknownStream(_)
+        )
+    }
+
+    /// Whether a file cannot be decoded although it may be intact.
+    pub(super) fn prevents_decoding(&self) -> bool {
+        self.lacks_key()
+            || matches!(self, Self::Key(_) | Self::MissingFeature { .. } | Self::OutOfMemory(_))
     }
 
     /// Creates an [`Error::OutOfMemory`], and reports the shortage to the current job.

@@ -100,6 +100,7 @@ impl Unpacking {
         let archive = match Archive::of(path, file, self) {
             Err(error) if error.is_damage() => return Ok(Holds::Ruin),
             Err(error) if error.lacks_key() => return Ok(Holds::Secret),
+            Err(Error::LongHeader) => return Ok(Holds::Secret),
             archive => archive?,
         };
         let (file, mut holds) = (&**archive.content(), Holds::Unknown);
@@ -155,10 +156,11 @@ impl Unpacking {
     /// Reads a JSON dump that may be compressed or encrypted, unless it is too long.
     pub(crate) fn read_json(&self, path: &Path, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
         let most_bytes = self.bounds(0).json_limit();
-        let bytes = self.read_at_most(path, most_bytes.saturating_add(1), progress)?;
+        let mut bytes = self.read_at_most(path, most_bytes.saturating_add(1), progress)?;
         if bytes.len() as u64 > most_bytes {
             return Err(Error::LongJson { most_bytes });
         }
+        bytes.shrink_to_fit();
         Ok(bytes)
     }
 

@@ -3,20 +3,23 @@
 use std::{
     collections::{BTreeSet, HashSet},
     fmt,
-    io::{self, Write},
+    io::{self, Read, Write},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use age::{
-    Encryptor, IdentityFile, scrypt,
+    DecryptError, Decryptor, Encryptor, IdentityFile,
+    armor::ArmoredReader,
+    scrypt,
     secrecy::{ExposeSecret as _, SecretString},
 };
 use age_core::format::{FileKey, Stanza};
 
 use super::{
     Error,
-    decrypted::{Decrypted, header},
+    age_header::{MAX_RECIPIENTS, WholeHeader},
+    decrypted::{Decrypted, Keys, header, in_order},
     stream::LABEL_STANZA,
     unpacking::BadBlock,
     work_factor,
@@ -108,24 +111,44 @@ impl Identities {
         identities
     }
 
-    /// Opens the plaintext of `file`, with a passphrase if its header demands one, and otherwise
-    /// with the keys.
+    /// Opens the plaintext of `file`.
     pub(super) fn decrypt(
         &self,
         file: Arc<dyn ReadAt>,
         bad_block: BadBlock,
     ) -> Result<Arc<dyn ReadAt>, Error> {
         let header = header(&file);
-        let keys = match (&header, &self.passphrase) {
+        let keys = self.keys_for(&header)?;
+        Ok(Arc::new(Decrypted::open(file, header, keys, bad_block)?))
+    }
+
+    /// Reads the plaintext of `stream`, which may have armour.
+    pub(super) fn decrypt_stream(&self, stream: impl Read) -> Result<impl Read, Error> {
+        let header = Decryptor::new_buffered(WholeHeader(ArmoredReader::new(stream)));
+        let keys = self.keys_for(&header)?;
+        in_order(header, keys)
+    }
+
+    /// Returns a passphrase if the `header` demands one, and otherwise the keys.
+    fn keys_for<R: Read>(
+        &self,
+        header: &Result<Decryptor<R>, DecryptError>,
+    ) -> Result<Keys, Error> {
+        match (header, &self.passphrase) {
+            (Err(DecryptError::Io(error)), _)
+                if let Some(Error::LongHeader) =
+                    error.get_ref().and_then(|it| it.downcast_ref()) =>
+            {
+                Err(Error::LongHeader)
+            }
             (Ok(decryptor), Some(ask)) if decryptor.is_scrypt() => {
                 let mut key = scrypt::Identity::new(ask()?.into());
                 key.set_max_work_factor(work_factor::HIGHEST);
-                (vec![Arc::new(key) as Identity], Error::WrongPassphrase)
+                Ok((vec![Arc::new(key) as Identity], Error::WrongPassphrase))
             }
-            _ if self.keys.is_empty() => return Err(Error::NoIdentity),
-            _ => (self.keys.clone(), Error::WrongIdentity),
-        };
-        Ok(Arc::new(Decrypted::open(file, header, keys, bad_block)?))
+            _ if self.keys.is_empty() => Err(Error::NoIdentity),
+            _ => Ok((self.keys.clone(), Error::WrongIdentity)),
+        }
     }
 }
 
@@ -182,6 +205,12 @@ impl Recipients {
                 "age cannot encrypt a file for both post-quantum keys (age1pq1… or age1tagpq1…) and \
                  other keys. The post-quantum keys come from {}. Pass keys of only one kind",
                 joined_with_and(&post_quantum_sources)
+            )));
+        }
+        if keys.len() > MAX_RECIPIENTS {
+            return Err(Error::Key(format!(
+                "a file can have up to {MAX_RECIPIENTS} recipients, but {} were given",
+                keys.len()
             )));
         }
         Ok(Self(RecipientKeys { keys, passphrase: None }))

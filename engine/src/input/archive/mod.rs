@@ -14,6 +14,8 @@
 //! - A *series* is a backup of many files: a continuous archive, or full snapshots and deltas.
 //! - *Stored* bytes are those of the file itself, and *plain* bytes are those that it unpacks to.
 
+#[cfg(feature = "age")]
+mod age_header;
 mod bounds;
 mod compression;
 mod contents;
@@ -22,6 +24,7 @@ mod decrypted;
 #[cfg(feature = "deflate")]
 mod entries;
 mod error;
+mod extent;
 mod extract;
 mod features;
 mod folder;

@@ -104,7 +104,7 @@ impl Read for StandardInput {
 }
 
 /// A stream that the caller provides. A socket reports its timeout as `WouldBlock`, which
-/// [`append`] would retry forever, so it becomes `TimedOut`.
+/// would be retried forever, so it becomes `TimedOut`.
 pub(super) struct BlockingStream<'s>(pub &'s mut dyn Read);
 
 impl Read for BlockingStream<'_> {

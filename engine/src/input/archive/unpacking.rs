@@ -14,7 +14,7 @@ use super::{
     pipe::Pipe,
     series::AllSeries,
     stores::ReadAhead,
-    stream::{AGE_HEAD_BYTES, BlockingStream, copy, is_armoured},
+    stream::{AGE_HEAD_BYTES, BlockingStream, StandardInput, is_armoured},
     tree::Trees,
 };
 use crate::{
@@ -66,8 +66,8 @@ impl Unpacking {
         self.entry.is_some()
     }
 
-    /// Sets how many bytes a file may expand to, and how long a JSON dump may be. With `None`, the
-    /// former depends on its length and its meta pages, and the latter is 256 MiB.
+    /// Sets how many bytes a file may expand to, and how long a stream or a JSON dump may be. With
+    /// `None`, a dump may have 256 MiB, and the other limits follow from the input itself.
     pub fn limit(&mut self, most_bytes: Option<u64>) {
         self.most_bytes = most_bytes;
     }
@@ -125,13 +125,15 @@ impl Unpacking {
     }
 
     /// Copies `stream` to a temporary file, and returns options in which it replaces standard
-    /// input.
+    /// input. A caller that `accepts_any` bytes also gets a stream of no supported format.
     pub(crate) fn with_stream(
         &self,
         stream: &mut dyn io::Read,
+        accepts_any: bool,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let spool = copy(BlockingStream(stream), self.temp_file_policy.spool(None)?, progress)?;
+        let (stream, spool) = (BlockingStream(stream), self.temp_file_policy.spool(None)?);
+        let spool = Pipe::default().copy(stream, spool, (self, accepts_any), progress)?;
 
         // These are found by their paths, and every stream has the same path.
         let (members, trees, series) = Default::default();
@@ -182,7 +184,7 @@ impl Unpacking {
         let spool = self.temp_file_policy.spool(directory)?;
         let tolerates_damage = self.bad_block == BadBlock::Zeroed;
         let mut pipe = self.pipe.lock().unwrap_or_else(PoisonError::into_inner);
-        pipe.copy_to(spool, self.bounds(0), tolerates_damage, progress)
+        pipe.copy(StandardInput, spool, (self, tolerates_damage), progress)
     }
 
     /// Returns the stores if `path` is a URL.
@@ -250,6 +252,7 @@ pub fn is_file(path: &Path) -> bool {
 /// Removes the armour of age. The result is still encrypted.
 #[cfg(feature = "age")]
 fn without_armour(file: &Arc<dyn ReadAt>) -> Result<Arc<dyn ReadAt>, Error> {
+    use super::stream::copy;
     use crate::base::progress::Silent;
     let text = super::stream::Cursor::new(&**file, &Silent);
     let spool =

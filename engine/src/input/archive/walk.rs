@@ -27,11 +27,11 @@ use crate::{
 
 /// Maximum nesting of layers, because a zip archive can contain itself. Real backups have fewer
 /// than half as many.
-const MAX_DEPTH: usize = 8;
+pub(super) const MAX_DEPTH: usize = 8;
 /// The size of the buffer in front of a layer.
-const BUFFER_BYTES: usize = 64 << 10;
+pub(super) const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum length of one read from a decoder, which drops what it has decoded in a call that fails.
-const DECODER_READ_BYTES: usize = 32 << 10;
+pub(super) const DECODER_READ_BYTES: usize = 32 << 10;
 
 /// Where a file lies in the stored one.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,7 @@ impl Place {
 pub(super) type Visit<'v> = dyn FnMut(&Place, &[u8], &mut dyn Read) -> Result<bool, Error> + 'v;
 
 /// A layer around a file.
-enum Layer {
+pub(super) enum Layer {
     Transit(Transit),
     Compressed(Compression),
     Encrypted,
@@ -75,7 +75,7 @@ enum Layer {
 
 impl Layer {
     /// Recognises the outermost layer of the file that begins with `head`.
-    fn of(head: &[u8]) -> Option<Self> {
+    pub fn of(head: &[u8]) -> Option<Self> {
         match Transit::of(head) {
             _ if is_encrypted(head) => Some(Self::Encrypted),
             Some(transit) => Some(Self::Transit(transit)),

@@ -32,6 +32,10 @@ impl Identities {
     ) -> Result<Arc<dyn ReadAt>, Error> {
         Err(Error::MissingFeature { format: "age encryption", feature: "age" })
     }
+
+    pub(super) fn decrypt_stream(&self, _: impl io::Read) -> Result<io::Empty, Error> {
+        Err(Error::MissingFeature { format: "age encryption", feature: "age" })
+    }
 }
 
 /// The public keys, or the passphrase, for which a file is encrypted. No such value exists without

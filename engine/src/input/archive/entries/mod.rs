@@ -7,5 +7,5 @@ mod tar;
 mod zip;
 
 #[cfg(feature = "archives")]
-pub(super) use tar::tar;
-pub(super) use zip::zip;
+pub(super) use tar::{skip_tar, tar};
+pub(super) use zip::{skip_zip, zip};

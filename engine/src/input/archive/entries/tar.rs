@@ -2,7 +2,7 @@
 
 use std::{
     cell::Cell,
-    io::{self, Read},
+    io::{self, BufRead, Read},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -68,6 +68,18 @@ pub(in crate::input::archive) fn tar(
     }
     walk.lacks_end_marker.set(walk.lacks_end_marker.get() || lacks_end_marker);
     Ok(has_kept)
+}
+
+/// Reads `input` up to the end of its last entry. Returns true, because a tar file shows that end.
+pub(in crate::input::archive) fn skip_tar(input: &mut dyn BufRead) -> io::Result<bool> {
+    let (allowed_bytes, has_ended) = (Cell::new(MAX_HEADER_BYTES), Cell::new(false));
+    let mut archive =
+        Archive::new(Metered { input, allowed_bytes: &allowed_bytes, has_ended: &has_ended });
+    // The crate skips the content of an entry when it is asked for the next one.
+    for entry in archive.entries()? {
+        allowed_bytes.set(entry?.size().saturating_add(MAX_HEADER_BYTES));
+    }
+    Ok(true)
 }
 
 /// Whether the archive continues in `rest`, which follows a block of zeros. The `tar` crate takes
