@@ -17,6 +17,7 @@ pub fn status(error: &Error) -> Status {
         | Error::UserEmpty
         | Error::Password => Code::InvalidArgument,
         Error::Compacted | Error::Future | Error::LeaseTtl => Code::OutOfRange,
+        Error::LargeAnswer => Code::ResourceExhausted,
         Error::NoLease => Code::NotFound,
         Error::NoUser
         | Error::NoRole

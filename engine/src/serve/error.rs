@@ -102,6 +102,11 @@ pub enum Error {
     /// A write is larger than etcd's limit.
     #[error("etcdserver: request is too large")]
     TooLarge,
+    /// The ranges of a transaction return more than a server may keep in memory.
+    #[error(
+        "the ranges of a transaction may return up to 256 MiB in addition to the largest one: read them in separate requests"
+    )]
+    LargeAnswer,
 }
 
 impl From<mvcc::Error> for Error {

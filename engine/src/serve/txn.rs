@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     formats::pb::{
-        rpcpb::{Response, ResponseHeader, ResponseOp, TxnResponse},
+        rpcpb::{RangeResponse, Response, ResponseHeader, ResponseOp, TxnResponse},
         txnpb::{Request, Txn, TxnId, TxnRequest},
     },
     input::replay::{
@@ -21,13 +21,34 @@ use crate::{
 /// How many conditions, or operations of a branch, a transaction may have. Nested ones count
 /// towards it.
 const MAX_OPERATIONS: usize = 128;
+/// How many bytes the ranges of a transaction may return besides the largest one, which could also
+/// be read on its own. Without a limit, the answer could hold thousands of copies of the store.
+const MAX_FURTHER_RANGE_BYTES: usize = 256 << 20;
+
+/// How many bytes of records the ranges of a transaction have returned.
+#[derive(Default)]
+struct Returned {
+    total_bytes: usize,
+    largest_bytes: usize,
+}
+
+impl Returned {
+    /// Counts `response`, and fails above the limit.
+    fn count(&mut self, response: RangeResponse) -> Result<RangeResponse, Error> {
+        let bytes = response.kvs.iter().map(Vec::len).sum();
+        self.total_bytes = self.total_bytes.saturating_add(bytes);
+        self.largest_bytes = self.largest_bytes.max(bytes);
+        let fits = self.total_bytes - self.largest_bytes <= MAX_FURTHER_RANGE_BYTES;
+        if fits { Ok(response) } else { Err(Error::LargeAnswer) }
+    }
+}
 
 impl Served {
     /// Runs a transaction.
     ///
     /// # Errors
     /// As etcd, [`Error::ReadOnly`] if the transaction could write but the store does not accept
-    /// writes, and if the file is damaged or has changed.
+    /// writes, [`Error::LargeAnswer`], and if the file is damaged or has changed.
     pub fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, Error> {
         self.validate_txn(request)?;
         // etcd answers a transaction of plain reads without its log, so the size limit does not
@@ -42,8 +63,9 @@ impl Served {
             let view = state.latest()?;
             let chosen = ChosenBranches::of(&view, request)?;
             chosen.check(&view, state.leases().unwrap_or(&no_leases), Reads::Checked)??;
+            let outermost = (TxnId::OUTERMOST, request.outermost());
             let response =
-                transaction.run(request, &chosen, TxnId::OUTERMOST, request.outermost())?;
+                transaction.run(request, &chosen, outermost, &mut Returned::default())?;
             Ok(TxnResponse { header: Some(transaction.state().header()), ..response })
         })
     }
@@ -95,22 +117,24 @@ impl Transaction<'_> {
         &mut self,
         request: &TxnRequest,
         chosen: &ChosenBranches<'_>,
-        id: TxnId,
-        txn: &Txn,
+        (id, txn): (TxnId, &Txn),
+        returned: &mut Returned,
     ) -> Result<TxnResponse, Error> {
         let succeeded = chosen.succeeds(id);
         let mut responses = Vec::new();
         for op in txn.branch(succeeded) {
             let response = match &op.request {
                 Some(Request::Range(range)) => {
-                    Some(Response::Range(execute_range(self.state(), range)?))
+                    Some(Response::Range(returned.count(execute_range(self.state(), range)?)?))
                 }
                 Some(Request::Put(put)) => Some(Response::Put(self.put(put)?)),
                 Some(Request::DeleteRange(deletion)) => {
                     Some(Response::DeleteRange(self.delete(deletion)?))
                 }
                 Some(Request::Txn(inner)) => match request.nested(id, *inner) {
-                    Some(txn) => Some(Response::Txn(self.run(request, chosen, *inner, txn)?)),
+                    Some(txn) => {
+                        Some(Response::Txn(self.run(request, chosen, (*inner, txn), returned)?))
+                    }
                     None => None,
                 },
                 None => None,

@@ -201,6 +201,33 @@ fn a_transaction_that_fails_in_the_middle_changes_nothing() {
     assert_eq!(served.range(&all_at(before.header.unwrap().revision)).unwrap().kvs, before.kvs);
 }
 
+#[test]
+#[ignore = "slow: runs in the gate"]
+fn a_transaction_that_returns_too_much_is_refused_and_undone() {
+    let dir = unpack("clean-36");
+    let served = served(&dir.path().join("data"), 0).writable().unwrap();
+    let put = |key: String| PutRequest {
+        key: key.into(),
+        value: vec![7; 1 << 20],
+        ..PutRequest::default()
+    };
+    for number in 0..4 {
+        served.put(&put(format!("large/{number}"))).unwrap();
+    }
+    let range = RangeRequest { key: "large/".into(), range_end: "large0".into(), ..all_at(0) };
+    let txn = |ranges: usize| {
+        let mut success = vec![Request::Put(put("other".to_owned())).into()];
+        success.extend((0..ranges).map(|_| Request::Range(range.clone()).into()));
+        served.txn(&Txn { success, ..Txn::default() }.into())
+    };
+
+    // Each range returns a little more than 4 MiB.
+    let revision = served.revision();
+    assert!(matches!(txn(65), Err(Error::LargeAnswer)));
+    assert_eq!(served.revision(), revision);
+    assert_eq!(txn(64).unwrap().responses.len(), 65);
+}
+
 /// The users of this member are root, with the password `rootpw`, and alice.
 #[test]
 fn only_users_with_permission_are_answered() {
