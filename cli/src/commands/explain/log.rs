@@ -17,10 +17,12 @@ use super::{
     cause_and_advice,
     feed::Feed,
     line::Line,
+    lines::Lines,
     messages::{self, DOCTOR, ELECTIONS, INDEX_PANIC, Message},
     panic::Panic,
     quote::quote,
     speaker::{Speaker, announced_errors},
+    wordings::Wordings,
 };
 use crate::{
     args::Format,
@@ -29,9 +31,6 @@ use crate::{
     output::{self, Table, Tone, verdict_line, wrapped},
 };
 
-/// The longest line that is accepted. etcd can quote a request of 1.5 MiB in a line, and escape
-/// each of its bytes as four.
-const MAX_LINE_BYTES: usize = 8 << 20;
 /// How much of a file is looked at to tell whether it is text.
 const HEAD_BYTES: u64 = 64;
 /// A line that does not identify its program is attributed to the program of another line at most
@@ -152,36 +151,24 @@ pub fn list_messages(format: Format) -> Result<String> {
 
 /// Returns the known messages in `log`. The latest comes first, because a long log also contains
 /// problems that are over. Symptoms follow all other messages.
-fn search(mut log: impl BufRead) -> Result<Vec<SeenMessage>> {
-    // Each pattern is a list of parts in lower case, which a line must contain in this order.
-    let patterns = Vec::from_iter(messages::all().flat_map(|message| {
-        let wordings = message.variants.iter().chain([&message.text]);
-        wordings.map(move |wording| {
-            (message, Vec::from_iter(wording.split('…').map(str::to_ascii_lowercase)))
-        })
+fn search(log: impl BufRead) -> Result<Vec<SeenMessage>> {
+    let wordings = Wordings::new(messages::all().flat_map(|message| {
+        message.variants.iter().chain([&message.text]).map(move |text| (message, *text))
     }));
+    let shortest_bytes = wordings.shortest_bytes().min(Speaker::shortest_bytes());
 
-    let (mut tally, mut bytes, mut number, mut previous_terminator) =
-        (Tally::default(), Vec::new(), 0, 0);
-    while let Some(terminator) = next_line(&mut log, &mut bytes)? {
-        // CR LF ends only one line.
-        if std::mem::replace(&mut previous_terminator, terminator) == b'\r' && bytes.is_empty() {
-            continue;
-        }
-        number += 1;
-        ensure!(
-            bytes.len() <= MAX_LINE_BYTES,
-            "line {number} is longer than {} MiB. If this is a log file, shorten its lines with `cut -b -100000`",
-            MAX_LINE_BYTES >> 20
-        );
-        let line = Line::new(&bytes);
-        let found = patterns.iter().find(|(_, parts)| line.has(parts));
-        let matched = found.map(|(message, parts)| MatchedLine {
-            message,
+    let (mut tally, mut lines, mut bytes) = (Tally::default(), Lines::new(log), Vec::new());
+    while lines.read(&mut bytes)? {
+        let (line, number) = (Line::new(&bytes), lines.number);
+        let matched = wordings.first_in(&line).map(|wording| MatchedLine {
+            message: wording.meaning,
             number,
-            quote: quote(&bytes, parts),
+            quote: quote(&bytes, &wording.parts),
         });
         tally.read(&line, number, matched);
+        if tally.is_idle(number) {
+            lines.skip_short(shortest_bytes)?;
+        }
     }
     tally.finish();
 
@@ -189,26 +176,6 @@ fn search(mut log: impl BufRead) -> Result<Vec<SeenMessage>> {
         Vec::from_iter(messages::all().filter_map(|message| tally.seen.remove(message.id)));
     seen.sort_by_key(|seen| Reverse((!seen.message.is_symptom()).then_some(seen.last_line)));
     Ok(seen)
-}
-
-/// Reads into `line` up to a CR or LF, and returns that byte, or `None` at the end of the log. A
-/// line that is too long or has no terminator is returned as if it ended with LF.
-fn next_line(log: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<Option<u8>> {
-    line.clear();
-    loop {
-        let bytes = log.fill_buf()?;
-        if bytes.is_empty() || line.len() > MAX_LINE_BYTES {
-            return Ok((!line.is_empty()).then_some(b'\n'));
-        }
-        let text = bytes.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
-        // Zeros come from UTF-16, and from the hole in a log that was truncated while it was open.
-        line.extend(text.iter().filter(|byte| **byte != 0));
-        let (len, terminator) = (text.len(), bytes.get(text.len()).copied());
-        log.consume(len + usize::from(terminator.is_some()));
-        if terminator.is_some() {
-            return Ok(terminator);
-        }
-    }
 }
 
 /// Counts messages, each in the meaning that it has for the program that printed it.
@@ -230,6 +197,11 @@ struct Tally {
 }
 
 impl Tally {
+    /// Returns whether a line after line `number` only matters if it contains a known wording.
+    fn is_idle(&self, number: u64) -> bool {
+        self.pending.is_empty() && self.panic.is_none() && number >= self.error_list_end
+    }
+
     /// Processes line `number` of the log. `matched` is the known message that it contains, if any.
     fn read(&mut self, line: &Line, number: u64, matched: Option<MatchedLine>) {
         let is_near = |earlier: u64| number - earlier <= NEAR_LINES;

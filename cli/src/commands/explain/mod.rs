@@ -2,11 +2,13 @@
 
 mod feed;
 mod line;
+mod lines;
 mod log;
 mod messages;
 mod panic;
 mod quote;
 mod speaker;
+mod wordings;
 
 use anyhow::Result;
 use etcdsnap_engine::finding::Code;

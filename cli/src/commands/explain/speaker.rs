@@ -1,7 +1,9 @@
 //! Tells which program printed a line. bbolt and protobuf use the same words for a member's db, a
 //! backup and an object of Kubernetes, and only the first is a reason to touch a member.
 
-use super::line::Line;
+use std::sync::LazyLock;
+
+use super::{line::Line, wordings::Wordings};
 
 /// The program that printed a line.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,15 +62,23 @@ const MARKS: &[(Speaker, &[&str])] = &[
 const ETCD_PROTO_NAMES: &str = "record type crc data entry term index hardstate vote commit snapshot metadata nodeid clusterid keyvalue key \
                          createrevision modrevision version value lease id ttl remainingttl";
 
+static IN_STACK_TRACE: LazyLock<Wordings<Speaker>> = LazyLock::new(|| index(FRAMES));
+static ANYWHERE: LazyLock<Wordings<Speaker>> = LazyLock::new(|| index(&[FRAMES, MARKS].concat()));
+
 impl Speaker {
+    /// Returns the length below which a line cannot identify a program.
+    pub fn shortest_bytes() -> usize {
+        ANYWHERE.shortest_bytes()
+    }
+
     /// Returns the program whose function appears in this line of a stack trace.
     pub fn from_stack_frame(line: &Line) -> Option<Self> {
-        first_match(FRAMES, line)
+        IN_STACK_TRACE.first_in(line).map(|wording| wording.meaning)
     }
 
     /// Returns the program that the line identifies without the help of other lines.
     pub fn of(line: &Line) -> Option<Self> {
-        Self::from_stack_frame(line).or_else(|| first_match(MARKS, line))
+        ANYWHERE.first_in(line).map(|wording| wording.meaning)
     }
 
     /// Guesses the program from a protobuf error. A type or field that is not one of etcd's
@@ -87,11 +97,13 @@ impl Speaker {
 /// Returns the number of errors that `snapshot status` announces in `line`. Each follows on a line
 /// of its own.
 pub fn announced_errors(line: &Line) -> Option<u64> {
-    let rest = line.text.split_once(CHECK_FAILED)?.1.strip_prefix(". ")?;
+    let text = line.text.contains(CHECK_FAILED).then_some(&line.text)?;
+    let rest = text.split_once(CHECK_FAILED)?.1.strip_prefix(". ")?;
     rest.split_once(" errors found")?.0.parse().ok()
 }
 
-fn first_match(table: &[(Speaker, &[&str])], line: &Line) -> Option<Speaker> {
-    let found = table.iter().find(|(_, marks)| marks.iter().any(|mark| line.has(&[mark])));
-    found.map(|(speaker, _)| *speaker)
+fn index(table: &[(Speaker, &[&'static str])]) -> Wordings<Speaker> {
+    Wordings::new(
+        table.iter().flat_map(|(speaker, marks)| marks.iter().map(|mark| (*speaker, *mark))),
+    )
 }
