@@ -21,7 +21,7 @@ pub mod diagnose {
 }
 
 pub mod edited {
-    pub use crate::base::edited::{lossy_text, read_text};
+    pub use crate::base::edited::{lossy_text, read_bytes, read_text};
 }
 
 #[cfg(feature = "kube")]

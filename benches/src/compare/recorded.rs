@@ -1,9 +1,10 @@
 //! Reads the JSON of an earlier benchmark. Any release may have written it, so these types need as few fields as
 //! possible, and ignore all others.
 
-use std::{fmt, fs, io::BufReader, path::Path};
+use std::{fmt, path::Path};
 
 use anyhow::{Context as _, Result};
+use etcdsnap_engine::internal::edited;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -65,8 +66,8 @@ pub struct Program {
 impl Recorded {
     /// Reads the file at `path`.
     pub fn read(path: &Path) -> Result<Self> {
-        let file = fs::File::open(path).with_context(|| format!("read {}", path.display()))?;
-        serde_json::from_reader(BufReader::new(file)).with_context(|| {
+        let bytes = edited::read_bytes(path).with_context(|| format!("read {}", path.display()))?;
+        serde_json::from_slice(&bytes).with_context(|| {
             format!(
                 "{}: expected the JSON of a benchmark, as `bench -w json` prints it",
                 path.display()

@@ -1,8 +1,8 @@
 //! The dates and names in a certificate.
 
-use std::{fs, path::Path, time::SystemTime};
+use std::{path::Path, time::SystemTime};
 
-use etcdsnap_engine::{kube::certs::Certificate, time::Time};
+use etcdsnap_engine::{internal::edited, kube::certs::Certificate, time::Time};
 use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 /// Returns why a certificate is not valid now, or `None` if it is.
@@ -26,7 +26,7 @@ pub fn outdated_file(path: &Path) -> Option<String> {
     }
 
     // Go takes the bytes as they are: it skips a block behind a byte order mark, and all of UTF-16.
-    let bytes = fs::read(path).ok()?;
+    let bytes = edited::read_bytes(path).ok()?;
     let certificates = Vec::from_iter(CertificateDer::pem_slice_iter(&bytes).flatten());
     let Some(first) = certificates.first() else {
         return Some(format!(

@@ -206,8 +206,11 @@ impl SettingSources<'_> {
 
 /// Reads the first line of `input`, without waiting for the end of a pipe that stays open.
 fn read_password(mut input: impl BufRead) -> Result<String> {
+    const MAX_BYTES: usize = 1 << 20;
+
     let mut bytes = Vec::new();
-    input.read_until(b'\n', &mut bytes)?;
+    std::io::Read::take(&mut input, MAX_BYTES as u64 + 1).read_until(b'\n', &mut bytes)?;
+    ensure!(bytes.len() <= MAX_BYTES, "the password on standard input is longer than 1 MiB");
     // In UTF-16, the newline byte is only half of a character.
     if str::from_utf8(&bytes).is_err() {
         bytes.extend_from_slice(input.fill_buf()?);
@@ -229,5 +232,7 @@ mod tests {
             assert_eq!(read_password(bytes).unwrap(), "pässword");
         }
         assert!(read_password(std::io::empty()).is_err());
+        let endless = std::io::BufReader::new(std::io::repeat(b'a'));
+        assert!(read_password(endless).unwrap_err().to_string().contains("longer than 1 MiB"));
     }
 }

@@ -3,7 +3,6 @@
 //! Source: etcd `client/pkg/srv/srv.go`.
 
 use std::{
-    fs,
     hash::{BuildHasher as _, RandomState},
     io::{Read as _, Write as _},
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket},
@@ -11,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use etcdsnap_engine::internal::edited;
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer, rdata::RData,
 };
@@ -20,7 +20,7 @@ const DNS_PORT: u16 = 53;
 /// Returns the name servers in `/etc/resolv.conf`, or localhost if it has none.
 pub fn name_servers() -> Vec<SocketAddr> {
     // A comment may be in any encoding.
-    let bytes = fs::read("/etc/resolv.conf").unwrap_or_default();
+    let bytes = edited::read_bytes("/etc/resolv.conf").unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let server =
         |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();

@@ -1,10 +1,10 @@
 //! Remembers the old data dirs whose writes the user has given up, so that no later command asks
 //! again.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
-use etcdsnap_engine::{ids::ClusterId, internal::node::OldDir};
+use etcdsnap_engine::{ids::ClusterId, internal::edited, internal::node::OldDir};
 use serde::{Deserialize, Serialize};
 
 use super::{files, journal};
@@ -33,7 +33,10 @@ impl IgnoredDir {
 
 /// Reads the list. If it is missing or unreadable, no directory is ignored.
 pub(super) fn read() -> Vec<IgnoredDir> {
-    fs::read(path()).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+    edited::read_bytes(path())
+        .ok()
+        .and_then(|text| serde_json::from_slice(&text).ok())
+        .unwrap_or_default()
 }
 
 /// Adds `dirs` to the stored list.

@@ -2,11 +2,11 @@
 //! file is in `/run`, so a reboot removes it.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
 
+use etcdsnap_engine::internal::edited;
 use etcdsnap_engine::internal::node::Node;
 
 use super::files;
@@ -30,7 +30,7 @@ pub(super) fn note(node: &Node, message: Option<&str>) {
 pub(super) fn last(node: &Node) -> Option<String> {
     let modified = |file: &Path| -> Option<SystemTime> { file.metadata().ok()?.modified().ok() };
     let (data_dir, message): (PathBuf, Option<String>) =
-        serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
+        serde_json::from_slice(&edited::read_bytes(FILE).ok()?).ok()?;
     let failed_at = modified(FILE.as_ref())?;
 
     let pod_files = node

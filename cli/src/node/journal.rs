@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     ids::ClusterId,
+    internal::edited,
     internal::node::{Goal, Node, Phase},
     time::Time,
 };
@@ -91,7 +92,7 @@ impl Journal {
                 path.display()
             )
         };
-        let text = match fs::read(&path) {
+        let text = match edited::read_bytes(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             text => text.with_context(unreadable)?,
         };
@@ -111,8 +112,9 @@ impl Journal {
             .flatten()
             .map(|entry| entry.path())
             .filter(|path| path.extension() == Some("json".as_ref()));
-        let journals =
-            files.filter_map(|path| serde_json::from_slice::<Self>(&fs::read(path).ok()?).ok());
+        let journals = files.filter_map(|path| {
+            serde_json::from_slice::<Self>(&edited::read_bytes(path).ok()?).ok()
+        });
         journals.map(|it| it.highest_old_revision.max(it.new_revision)).max()
     }
 

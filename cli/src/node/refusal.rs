@@ -1,8 +1,9 @@
 //! Remembers that `--apply` has refused its inputs, so that `doctor` does not advise the same
 //! command again. The planner cannot foresee such a refusal, because it does not read the inputs.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
+use etcdsnap_engine::internal::edited;
 use serde::{Deserialize, Serialize};
 
 use super::{Host, Observation, files, observation::Alternative, plan::RESCUED_SNAPSHOT};
@@ -63,7 +64,7 @@ impl LastRefusal {
     /// Returns the stored refusal if the situation is unchanged. One that offers choices does not
     /// expire.
     pub(super) fn load(observation: &Observation) -> Option<Self> {
-        let last: Self = serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
+        let last: Self = serde_json::from_slice(&edited::read_bytes(FILE).ok()?).ok()?;
         let may_hold = observation.now - last.time < REMEMBERED_SECONDS || !last.choices.is_empty();
         (may_hold && last.situation == describe_situation(observation, &last.command_words))
             .then_some(last)

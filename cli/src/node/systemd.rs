@@ -2,7 +2,7 @@
 //! `.service`.
 
 use std::{
-    fs, io,
+    io,
     ops::Range,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::internal::edited;
 use etcdsnap_engine::time::Time;
 use procfs::{Current as _, ProcError, Uptime, process::Process};
 
@@ -172,7 +173,7 @@ fn is_meant_to_run(name: &str, jobs: &str) -> Result<bool> {
 }
 
 fn recorded_dependents(unit: &str) -> Result<Vec<String>> {
-    match fs::read_to_string(dependents_file(unit)) {
+    match edited::read_text(&dependents_file(unit)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         names => Ok(names?.lines().map(str::to_owned).collect()),
     }

@@ -4,6 +4,7 @@
 //! keys.
 
 use std::{
+    borrow::Cow,
     fs::File,
     io::{self, Read as _},
     path::Path,
@@ -41,17 +42,31 @@ fn is_encryption_configuration(text: &str) -> bool {
     }
 }
 
-/// Reads a text file as [`lossy_text`] does. It stops after 16 MiB, which is many times the CAs of
-/// a whole system, because the path may be that of a backup or a device by mistake.
+/// Reads a text file as [`lossy_text`] does.
 ///
 /// # Errors
-/// If the file cannot be read.
+/// As [`read_bytes`].
 pub fn read_text(path: &Path) -> io::Result<String> {
-    const MAX_BYTES: u64 = 16 << 20;
+    Ok(lossy_text(&read_bytes(path)?))
+}
 
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
-    Ok(lossy_text(&bytes))
+/// Reads a file of up to 16 MiB, which is many times the CAs of a whole system. The path may be that
+/// of a backup, a device or a pipe by mistake.
+///
+/// # Errors
+/// If the file cannot be read, or is longer.
+pub fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_at_most(path.as_ref(), 16)
+}
+
+/// Reads a file, and fails if it is longer than `most_mib` MiB.
+pub(crate) fn read_at_most(path: &Path, most_mib: u64) -> io::Result<Vec<u8>> {
+    let (most_bytes, mut bytes) = (most_mib << 20, Vec::new());
+    if File::open(path)?.take(most_bytes + 1).read_to_end(&mut bytes)? as u64 > most_bytes {
+        let message = format!("the file is longer than the limit of {most_mib} MiB");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
+    Ok(bytes)
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The mark is removed,
@@ -62,8 +77,13 @@ pub fn lossy_text(bytes: &[u8]) -> String {
 
 /// Like [`lossy_text`], but returns `None` if there are invalid bytes.
 pub(crate) fn strict_text(bytes: &[u8]) -> Option<String> {
+    decoded(bytes).map(|text| normalize_line_ends(&text))
+}
+
+/// Like [`strict_text`], but keeps the line ends, so that UTF-8 is not copied.
+pub(crate) fn decoded(bytes: &[u8]) -> Option<Cow<'_, str>> {
     let (text, _encoding, has_invalid_bytes) = UTF_8.decode(bytes);
-    (!has_invalid_bytes).then(|| normalize_line_ends(&text))
+    (!has_invalid_bytes).then_some(text)
 }
 
 /// Replaces LF CR and a bare CR with LF, and keeps CR LF. Both systemd and YAML end a line at a CR,

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     Error, ErrorKind,
+    internal::edited,
     internal::metrics::{Counts, Metrics},
     jobs::{
         Answered,
@@ -80,7 +81,7 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
         no_snapshot_file,
     )?;
 
-    let old_metrics = std::fs::read_to_string(metrics_path).unwrap_or_default();
+    let old_metrics = edited::read_text(metrics_path).unwrap_or_default();
     let is_from_other_command =
         old_metrics.contains("etcdsnap_save_") || old_metrics.contains("etcdsnap_archive_");
     ensure!(

@@ -4,7 +4,7 @@ mod certificates;
 mod unmounted;
 
 use std::{
-    fs, io,
+    io,
     net::{IpAddr, UdpSocket},
     process::{Command, Stdio},
 };
@@ -186,7 +186,9 @@ fn start_obstacles(
     for pod in &kubelet.clients {
         let mut copies =
             kubelet.clients.iter().filter(|it| it.name == pod.name && it.file > pod.file);
-        if let Some(copy) = copies.find(|it| fs::read(&it.file).ok() != fs::read(&pod.file).ok()) {
+        if let Some(copy) = copies
+            .find(|it| edited::read_bytes(&it.file).ok() != edited::read_bytes(&pod.file).ok())
+        {
             let (one, other) = (pod.file.display(), copy.file.display());
             add(
                 FaultKind::BrokenControlPlaneManifest,

@@ -1,9 +1,10 @@
 //! Remembers how far each backup has been verified, so that several short runs cover all of it.
 
-use std::{collections::BTreeMap, fs::File, io, path::Path};
+use std::{collections::BTreeMap, io, path::Path};
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::edited;
 use crate::{
     base::{staging::IoError, time::Time},
     input::archive::Stored,
@@ -38,12 +39,14 @@ impl State {
     /// # Errors
     /// If the file cannot be read or holds anything else. Such a file must not be replaced.
     pub fn read(path: &Path) -> Result<Self, IoError> {
+        /// The note about one backup takes a few hundred bytes.
+        const MAX_MIB: u64 = 64;
+
         let parse_file = || {
             if path.metadata()?.len() == 0 {
                 return Ok(Self::default());
             }
-            let reader = io::BufReader::new(File::open(path)?);
-            io::Result::Ok(serde_json::from_reader(reader)?)
+            io::Result::Ok(serde_json::from_slice(&edited::read_at_most(path, MAX_MIB)?)?)
         };
 
         match parse_file() {

@@ -2,13 +2,13 @@
 //! exporter.
 
 use std::{
-    fs,
     path::Path,
     time::{Instant, SystemTime},
 };
 
 use super::save::Saved;
 use crate::{
+    base::edited,
     base::{progress::Progress, staging::Target, time::Time},
     error::{Cause, Error},
     jobs::writing::{OutputKind, file_target, write_small},
@@ -125,7 +125,7 @@ impl Metrics {
             }
             // Without a good snapshot, keep the values of the last successful run.
             None => {
-                let old_text = fs::read_to_string(self.target.given()).unwrap_or_default();
+                let old_text = edited::read_text(self.target.given()).unwrap_or_default();
                 SNAPSHOT_GAUGES.map(|(name, _)| {
                     let name = self.labels.series(&format!("etcdsnap_save_{name}")) + " ";
                     old_text.lines().find_map(|line| line.strip_prefix(&name)).map(str::to_owned)

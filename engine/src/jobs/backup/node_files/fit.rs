@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -70,8 +69,9 @@ impl Keys {
     /// Reads the keys that these `manifests` name from this machine. Returns `None` if none of them
     /// runs an API server.
     pub fn on_machine<'m>(manifests: impl Iterator<Item = &'m PathBuf>) -> Option<Self> {
-        let pods = manifests.map(|path| settings::document(&fs::read(path).unwrap_or_default()));
-        Self::load(&Vec::from_iter(pods), |path| fs::read(path).ok())
+        let pods =
+            manifests.map(|path| settings::document(&edited::read_bytes(path).unwrap_or_default()));
+        Self::load(&Vec::from_iter(pods), |path| edited::read_bytes(path).ok())
     }
 
     /// Loads the keys that the API server and the controller manager among `pods` name. `read`

@@ -1,7 +1,6 @@
 //! Derives a node from the flags of its etcd, and checks that its directories can be exchanged.
 
 use std::{
-    fs,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
@@ -195,7 +194,7 @@ impl Node {
     /// # Errors
     /// If `/etc/fstab` has a mount for the data dir or the WAL dir that is not mounted.
     pub fn require_mounted(&self) -> Result<(), Error> {
-        let fstab = edited::lossy_text(&fs::read("/etc/fstab").unwrap_or_default());
+        let fstab = edited::read_text(Path::new("/etc/fstab")).unwrap_or_default();
         let holds_data =
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
 
