@@ -13,7 +13,11 @@ use etcdsnap_engine::{
     progress::Silent,
 };
 
-use crate::{backup::parts::sh, inspect::facts::case};
+use crate::{
+    backup::parts::sh,
+    inspect::facts::case,
+    support::program::{ETCDSNAP, guarded_command},
+};
 
 const KEY: &str = r#"{"key":"L2E=","value":"Yg=="}"#;
 
@@ -103,4 +107,41 @@ fn a_dump_beyond_the_limit_is_refused() {
     file.as_file().set_len((256 << 20) + 1).unwrap();
     let error = taken(file.path(), &all_keys()).unwrap_err();
     assert!(format!("{error:?}").contains("limit of 268435456 bytes"), "{error:?}");
+}
+
+#[test]
+#[ignore = "slow: runs in the gate"]
+fn a_long_list_in_a_dump_takes_no_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    // As a tree of JSON values, this list of 16 MB would take more than 1 GB.
+    let list = format!("[{}0]", r#"{"a":0},"#.repeat(2_000_000));
+    for (fields, words) in [
+        (
+            format!(r#""header":{{"list":{list}}},"kvs":[{{"key":"L2E="}}]"#),
+            "no key in the dump has a value",
+        ),
+        (format!(r#""count":{list},"kvs":[]"#), "malformed at line 1"),
+        (format!(r#""kvs":[{{"key":"L2E=","lease":{list}}}]"#), "malformed at line 1"),
+    ] {
+        fs::write(dir.path().join("dump"), format!("{{{fields}}}")).unwrap();
+        let mut command = guarded_command("prlimit");
+        command.args(["--data=400000000", ETCDSNAP, "put-back", "dump", "--prefix", "/"]);
+        command.args(["--endpoints", "127.0.0.1:1", "--threads", "2"]).current_dir(dir.path());
+        let said = String::from_utf8(command.output().unwrap().stderr).unwrap();
+        assert!(said.contains(words), "{said}");
+    }
+}
+
+#[test]
+fn damage_is_repeated_after_any_number_of_warnings() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let warnings = r#"{"severity":"warning","code":"uncommitted","message":"w"},"#.repeat(5000);
+    let damage = r#"{"severity":"damage","code":"partial-dump","message":"last"}"#;
+    fs::write(&file, format!(r#"{{"kvs":[{KEY}],"inputFindings":[{warnings}{damage}]}}"#)).unwrap();
+
+    let mut options = all_keys();
+    options.reading.accept_loss = true;
+    let findings = format!("{:?}", take(file.path(), &options, &Silent).unwrap().state);
+    assert_eq!(findings.matches("when the dump was made: w").count(), 1000);
+    assert!(findings.contains("when the dump was made: last"));
 }

@@ -1,14 +1,15 @@
 //! Takes keys from the JSON that `etcdctl get` or etcdsnap's own `get` has printed.
 
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::Value;
 
-use super::{Options, Taken};
+use super::{
+    Options, Taken,
+    dump_fields::{InputFindings, Integer, Puts},
+};
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, counted},
+    base::finding::{Code, Finding, Place, counted},
     base::{edited, progress::Progress, text::visible},
     error::{Cause, Error, Hint},
     formats::pb::kvpb::PutRequest,
@@ -20,21 +21,18 @@ use crate::{
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Dump {
-    header: Value,
-    kvs: Option<Vec<DumpedKey>>,
+    header: Option<Header>,
+    kvs: Option<Puts>,
     more: bool,
-    count: Value,
+    count: Integer,
     entries_uncommitted: u64,
-    input_findings: Vec<Value>,
+    input_findings: InputFindings,
 }
 
-/// An item of `kvs`, with its key and value in base64.
 #[derive(Deserialize)]
-struct DumpedKey {
-    key: String,
-    value: Option<String>,
+struct Header {
     #[serde(default)]
-    lease: Value,
+    revision: Integer,
 }
 
 /// Returns whether the file at `path` is JSON text, which may be compressed or encrypted.
@@ -60,7 +58,9 @@ pub(super) fn take_from_dump(
         options.reading.unpacking.read_json(path, progress).map_err(archive_error_at(path))?;
     let dump = Dump::parse(&bytes).map_err(refusal)?;
     drop(bytes);
-    let mut puts = dump.puts().map_err(refusal)?;
+    let revision = dump.header.as_ref().and_then(|header| header.revision.0);
+    let findings = dump.findings();
+    let mut puts = dump.into_puts().map_err(refusal)?;
 
     let has_no_value = !puts.is_empty() && puts.iter().all(|put| put.value.is_empty());
     if has_no_value && !options.allow_empty_values {
@@ -69,15 +69,10 @@ pub(super) fn take_from_dump(
 
     let has_rounded_leases = has_rounded_leases(&puts);
     puts.retain(|put| options.which.has(&put.key));
-    let taken = Taken {
-        revision: integer(&dump.header["revision"]),
-        puts,
-        has_rounded_leases,
-        ..Taken::default()
-    };
+    let taken = Taken { revision, puts, has_rounded_leases, ..Taken::default() };
 
     let mut answered = Answered::with_only_input_path(path, taken);
-    answered.state.add_findings(Topic::Data, dump.findings());
+    answered.state.add_findings(Topic::Data, findings);
     answered.state.require_acceptable(&options.reading)?;
     Ok(answered)
 }
@@ -87,7 +82,7 @@ impl Dump {
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         const EXPECTED: &str = "Pass the unchanged output of `etcdctl get -w json`";
 
-        let text = edited::strict_text(bytes)
+        let text = edited::decoded(bytes)
             .ok_or_else(|| format!("the dump is neither UTF-8 nor UTF-16. {EXPECTED}"))?;
         // These forms cannot show that keys are missing, so the user has to vouch for them.
         if text.trim_start().starts_with('[') {
@@ -99,7 +94,7 @@ impl Dump {
             Err(_) if has_several_documents(&text) => Err(
                 "the file has several JSON documents, as in JSON Lines, but a dump is a single one. If each is a whole dump, pass them one at a time. If each is an item of `kvs`, combine them with `jq -s '{kvs: .}'`".to_owned(),
             ),
-            Ok(dump) if dump.kvs.is_some() || dump.header.is_object() => Ok(dump),
+            Ok(dump) if dump.kvs.is_some() || dump.header.is_some() => Ok(dump),
             Ok(_) => Err(format!("this JSON has no list `kvs`. {EXPECTED}")),
             Err(error) if error.is_eof() => {
                 Err("the dump is truncated. Copy it again, or make a new one".to_owned())
@@ -114,30 +109,30 @@ impl Dump {
     }
 
     /// Returns one put for each key, in key order.
-    fn puts(&self) -> Result<Vec<PutRequest>, String> {
-        let mut puts = BTreeMap::new();
-        for (dumped, number) in self.kvs.iter().flatten().zip(1_u64..) {
-            let put = dumped
-                .put()
-                .map_err(|fault| format!("item {number} of `kvs` is malformed: {fault}"))?;
-            if puts.get(&put.key).is_some_and(|earlier| *earlier != put) {
-                return Err(format!(
-                    "the dump has two versions of the key {}. Remove one of them",
-                    visible(&put.key)
-                ));
-            }
-            puts.insert(put.key.clone(), put);
+    fn into_puts(self) -> Result<Vec<PutRequest>, String> {
+        let Puts { mut puts, fault } = self.kvs.unwrap_or_default();
+        if let Some(fault) = fault {
+            return Err(format!("item {} of `kvs` is malformed: {fault}", puts.len() + 1));
         }
-        Ok(puts.into_values().collect())
+
+        puts.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        puts.dedup();
+        match puts.array_windows().find(|[one, other]| one.key == other.key) {
+            Some([put, _]) => Err(format!(
+                "the dump has two versions of the key {}. Remove one of them",
+                visible(&put.key)
+            )),
+            None => Ok(puts),
+        }
     }
 
     /// Returns findings about what the dump lacks, and repeats those about the input from which it
     /// was made.
     fn findings(&self) -> Vec<Finding> {
-        let mut findings = Vec::from_iter(self.input_findings.iter().map(repeated_finding));
+        let mut findings = self.input_findings.0.clone();
 
-        let dumped = self.kvs.as_ref().map_or(0, Vec::len) as i64;
-        let selected = integer(&self.count).filter(|count| *count > dumped);
+        let dumped = self.kvs.as_ref().map_or(0, |kvs| kvs.puts.len()) as i64;
+        let selected = self.count.0.filter(|count| *count > dumped);
         if self.more || selected.is_some() {
             let cause = if self.more { "was cut by a limit" } else { "is incomplete" };
             let all = selected.map(|count| format!("{count} ")).unwrap_or_default();
@@ -162,48 +157,9 @@ impl Dump {
     }
 }
 
-impl DumpedKey {
-    fn put(&self) -> Result<PutRequest, &'static str> {
-        let key = STANDARD.decode(&self.key).ok().filter(|key| !key.is_empty());
-        let value = STANDARD.decode(self.value.as_deref().unwrap_or_default()).ok();
-        let lease = if self.lease.is_null() { Some(0) } else { integer(&self.lease) };
-        Ok(PutRequest {
-            key: key.ok_or("the key must be base64 and not empty")?,
-            value: value.ok_or("the value must be base64")?,
-            lease: lease.ok_or("the lease must be a decimal number")?,
-            ..PutRequest::default()
-        })
-    }
-}
-
 fn has_several_documents(text: &str) -> bool {
     let documents = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     documents.take(2).flatten().count() == 2
-}
-
-/// Converts a finding that the dump records about its own input.
-fn repeated_finding(json: &Value) -> Finding {
-    let text = |field: &str| json[field].as_str().unwrap_or_default();
-    let severity = if text("severity") == "damage" { Severity::Damage } else { Severity::Warning };
-    // A later release may have written the dump.
-    let code = text("code").parse().unwrap_or(Code::PartialDump);
-    Finding::new(
-        severity,
-        code,
-        Place::File,
-        format!("when the dump was made: {}", text("message")),
-    )
-}
-
-/// Reads an integer in any of its forms: etcd's JSON gateway quotes numbers, and jq may give them
-/// an exponent.
-fn integer(json: &Value) -> Option<i64> {
-    let digits = match json {
-        Value::String(text) => text.clone(),
-        Value::Number(number) if number.is_f64() => number.as_f64()?.to_string(),
-        other => return other.as_i64(),
-    };
-    digits.parse().ok()
 }
 
 /// Returns whether a lease ID is in the range where a 64-bit float cannot hold every integer.

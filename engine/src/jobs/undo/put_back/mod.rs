@@ -4,6 +4,7 @@
 //! that compares its mod revision. It never deletes a key, so it can be repeated at any point.
 
 mod dump;
+mod dump_fields;
 mod logged;
 #[cfg(feature = "kube")]
 mod objects;
