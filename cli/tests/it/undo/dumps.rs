@@ -113,6 +113,8 @@ fn a_dump_beyond_the_limit_is_refused() {
 #[ignore = "slow: runs in the gate"]
 fn a_long_list_in_a_dump_takes_no_memory() {
     let dir = tempfile::tempdir().unwrap();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = listener.local_addr().unwrap().to_string();
     // As a tree of JSON values, this list of 16 MB would take more than 1 GB.
     let list = format!("[{}0]", r#"{"a":0},"#.repeat(2_000_000));
     for (fields, words) in [
@@ -126,7 +128,7 @@ fn a_long_list_in_a_dump_takes_no_memory() {
         fs::write(dir.path().join("dump"), format!("{{{fields}}}")).unwrap();
         let mut command = guarded_command("prlimit");
         command.args(["--data=400000000", ETCDSNAP, "put-back", "dump", "--prefix", "/"]);
-        command.args(["--endpoints", "127.0.0.1:1", "--threads", "2"]).current_dir(dir.path());
+        command.args(["--endpoints", &endpoint, "--threads", "2"]).current_dir(dir.path());
         let said = String::from_utf8(command.output().unwrap().stderr).unwrap();
         assert!(said.contains(words), "{said}");
     }
