@@ -42,17 +42,23 @@ impl<R: BufRead> Lines<R> {
         Ok(false)
     }
 
-    /// Skips the next lines in the buffer that are shorter than `min_bytes`. A stream can have a
-    /// billion of them before it reaches its limit.
-    pub fn skip_short(&mut self, min_bytes: usize) -> io::Result<()> {
-        let (mut start, mut number, mut is_after_return) = (0, self.number, self.is_after_return);
-        for (index, &byte) in self.log.fill_buf()?.iter().enumerate() {
-            if byte == b'\n' || byte == b'\r' {
-                number += u64::from(!is_after_return || index > start);
-                (start, is_after_return) = (index + 1, byte == b'\r');
-            } else if byte == 0 || index + 1 - start >= min_bytes {
-                break;
+    /// Skips the next lines in the buffer that have fewer than `min_letters` ASCII letters. A stream
+    /// can have a billion of them before it reaches its limit.
+    pub fn skip_short(&mut self, min_letters: usize) -> io::Result<()> {
+        let (mut number, mut is_after_return) = (self.number, self.is_after_return);
+        let (bytes, mut start, mut index, mut letters) = (self.log.fill_buf()?, 0, 0, 0);
+        // The program is optimised for size, and an iterator would cost a call for each byte.
+        while index < bytes.len() && letters < min_letters {
+            match bytes[index] {
+                terminator @ (b'\n' | b'\r') => {
+                    number += u64::from(!is_after_return || index > start);
+                    (start, letters, is_after_return) = (index + 1, 0, terminator == b'\r');
+                }
+                b'a'..=b'z' | b'A'..=b'Z' => letters += 1,
+                0 => break,
+                _ => {}
             }
+            index += 1;
         }
         (self.number, self.is_after_return) = (number, is_after_return);
         self.log.consume(start);

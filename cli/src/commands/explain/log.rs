@@ -155,7 +155,7 @@ fn search(log: impl BufRead) -> Result<Vec<SeenMessage>> {
     let wordings = Wordings::new(messages::all().flat_map(|message| {
         message.variants.iter().chain([&message.text]).map(move |text| (message, *text))
     }));
-    let shortest_bytes = wordings.shortest_bytes().min(Speaker::shortest_bytes());
+    let fewest_letters = wordings.fewest_letters().min(Speaker::fewest_letters());
 
     let (mut tally, mut lines, mut bytes) = (Tally::default(), Lines::new(log), Vec::new());
     while lines.read(&mut bytes)? {
@@ -167,7 +167,7 @@ fn search(log: impl BufRead) -> Result<Vec<SeenMessage>> {
         });
         tally.read(&line, number, matched);
         if tally.is_idle(number) {
-            lines.skip_short(shortest_bytes)?;
+            lines.skip_short(fewest_letters)?;
         }
     }
     tally.finish();

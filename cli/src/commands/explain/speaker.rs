@@ -66,9 +66,9 @@ static IN_STACK_TRACE: LazyLock<Wordings<Speaker>> = LazyLock::new(|| index(FRAM
 static ANYWHERE: LazyLock<Wordings<Speaker>> = LazyLock::new(|| index(&[FRAMES, MARKS].concat()));
 
 impl Speaker {
-    /// Returns the length below which a line cannot identify a program.
-    pub fn shortest_bytes() -> usize {
-        ANYWHERE.shortest_bytes()
+    /// Returns how many ASCII letters a line needs to identify a program.
+    pub fn fewest_letters() -> usize {
+        ANYWHERE.fewest_letters()
     }
 
     /// Returns the program whose function appears in this line of a stack trace.

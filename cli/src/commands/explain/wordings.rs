@@ -35,9 +35,10 @@ impl<T> Wordings<T> {
         Self { all, slots }
     }
 
-    /// Returns the length below which a line cannot contain any wording.
-    pub fn shortest_bytes(&self) -> usize {
-        self.all.iter().map(|wording| wording.anchor.len()).min().unwrap_or(0)
+    /// Returns how many ASCII letters a line needs to contain any wording.
+    pub fn fewest_letters(&self) -> usize {
+        let letters = |text: String| text.bytes().filter(u8::is_ascii_alphabetic).count();
+        self.all.iter().map(|wording| letters(wording.parts.concat())).min().unwrap_or(0)
     }
 
     /// Returns the first wording of the list that `line` contains.
