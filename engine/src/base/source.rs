@@ -289,6 +289,11 @@ impl Source {
         matches!(self.bytes, Bytes::Mapped(_))
     }
 
+    /// Returns whether another process can change the bytes, by writing to the mapped file.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.is_mapped() && self.file.as_ref().is_some_and(|opened| !opened.is_private)
+    }
+
     /// Returns the path or label of the file, or `None` for bytes in memory.
     pub fn path(&self) -> Option<&Path> {
         self.file.as_ref().map(|opened| opened.path.as_path())

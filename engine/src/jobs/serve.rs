@@ -130,7 +130,12 @@ pub fn serve(
 
     let Answered { committed, state, .. } = Answered::of(&input, &reading, ());
     input.require_acceptable(&state, &reading)?;
-    let served = Served::new(input.into_opened(), versions, visible_revision, latest_revision);
+    let mut opened = input.into_opened();
+    if options.save.is_some() {
+        // What clients write can only be saved together with the data that it changes.
+        opened.detach_from_file(&reading).map_err(|error| explain_open_error(path, error))?;
+    }
+    let served = Served::new(opened, versions, visible_revision, latest_revision);
     let served = served.map_err(|error| Error::new(error).at(path))?;
     if options.save.is_some() && served.is_past() {
         return Err(Error::new(serve::Error::PastSnapshot).at(path));

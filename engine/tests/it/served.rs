@@ -133,8 +133,19 @@ fn has_repair(snapshot: &Path, key: &str) -> bool {
 }
 
 #[test]
-fn writes_are_saved_whatever_happens_to_the_name_of_the_input() {
-    let mishaps: [fn(&Path); 5] = [
+fn a_file_that_lost_its_name_is_still_served() {
+    let dir = unpack("clean-36");
+    let path = dir.path().join("snapshot.db");
+    let served = serve(&path, &mapped(), &Silent).unwrap().answer;
+    let before = served.range(&all_at(0)).unwrap().kvs;
+    fs::remove_file(&path).unwrap();
+    assert_eq!(served.range(&all_at(0)).unwrap().kvs, before);
+}
+
+#[test]
+fn writes_are_saved_whatever_happens_to_the_input() {
+    let mishaps: [fn(&Path); 6] = [
+        |input| fs::write(input, "overwritten in place").unwrap(),
         |input| fs::rename(input, input.with_extension("old")).unwrap(),
         |input| fs::remove_file(input).unwrap(),
         |input| fs::set_permissions(input, fs::Permissions::from_mode(0o400)).unwrap(),

@@ -1,6 +1,8 @@
 //! Checks that the files of an opened input have not changed since they were opened.
 
-use super::{Error, Opened, wal_state::WalState};
+use std::io::Write as _;
+
+use super::{Error, Opened, Options, wal_state::WalState};
 use crate::{
     base::source::{self, Change, Source},
     input::archive,
@@ -41,6 +43,22 @@ impl Opened {
             Err(Error::Moved { source, .. }) if source.leaves_contents_unchanged() => Ok(()),
             result => result,
         }
+    }
+
+    /// Continues with a temporary copy of the state, so that a later write to the input cannot
+    /// change it. Without room for the copy, the state stays in the input.
+    pub(crate) fn detach_from_file(&mut self, options: &Options) -> Result<(), Error> {
+        let copy = || {
+            let bytes = self.db_bytes.bytes();
+            let mut file = options.unpacking.temp_file_policy.optional_spool(bytes.len() as u64)?;
+            file.write_all(bytes).ok()?;
+            Source::open_file(&file, &self.paths.db, options.access).ok()
+        };
+        if let Some(copy) = self.db_bytes.is_shared().then(copy).flatten() {
+            self.check_contents_unchanged()?;
+            self.db_bytes = copy.private();
+        }
+        Ok(())
     }
 
     /// Checks that the compressed snapshot is unchanged, if values are still read from it.
