@@ -405,6 +405,8 @@ fn doctor_reports_alarms_and_members_that_only_the_db_or_raft_has() {
     }
     let alarms = json(&["alarms", text(&data), "-w", "json"]);
     assert_eq!(alarms["alarms"][0]["alarm"], "NOSPACE");
+    let verified = String::from_utf8(etcdsnap(&["verify", text(&data), "-w", "json"]).stdout);
+    assert!(verified.unwrap().contains("alarm NOSPACE of member 7 is active"));
     // While the alarm is active, puts in the log are rejected, as by the member's server.
     let info = json(&["keys", text(&data), "-w", "json"]);
     let server = &facts("crashed-36")["after_restart_get_all"]["header"]["revision"];

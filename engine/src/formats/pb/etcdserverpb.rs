@@ -12,6 +12,17 @@ pub enum AlarmType {
     Corrupt = 2,
 }
 
+impl AlarmType {
+    /// Returns etcd's name for this type.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::None => "NONE",
+            Self::Nospace => "NOSPACE",
+            Self::Corrupt => "CORRUPT",
+        }
+    }
+}
+
 /// The key of a record in bucket `alarm`. As in all proto3 messages, fields with the value zero are
 /// not written.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -68,9 +68,7 @@ pub fn alarms(
 /// Returns etcd's name for an alarm type, or the number if the type is unknown.
 fn alarm_name(alarm: i32) -> String {
     match AlarmType::try_from(alarm) {
-        Ok(AlarmType::None) => "NONE".to_owned(),
-        Ok(AlarmType::Nospace) => "NOSPACE".to_owned(),
-        Ok(AlarmType::Corrupt) => "CORRUPT".to_owned(),
+        Ok(known) => known.name().to_owned(),
         Err(_) => alarm.to_string(),
     }
 }

@@ -413,7 +413,7 @@ fn check_small_buckets(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc
 
     for alarm in &alarms.records {
         let message =
-            format!("alarm {:?} of member {:x} is active", alarm.alarm(), alarm.member_id);
+            format!("alarm {} of member {:x} is active", alarm.alarm().name(), alarm.member_id);
         findings.push(Finding::warning(
             Code::Alarm,
             Place::Record { bucket: bucket::ALARM, key: Vec::new() },

@@ -117,9 +117,7 @@ fn add_request_fields(
             Err(_) => Value::from(alarm.action),
         };
         let name = match AlarmType::try_from(alarm.alarm) {
-            Ok(AlarmType::None) => "NONE".into(),
-            Ok(AlarmType::Nospace) => "NOSPACE".into(),
-            Ok(AlarmType::Corrupt) => "CORRUPT".into(),
+            Ok(known) => known.name().into(),
             Err(_) => Value::from(alarm.alarm),
         };
         set("action", action);
