@@ -310,6 +310,14 @@ fn the_name_of_a_packed_file_does_not_become_a_data_dir() {
 }
 
 #[test]
+fn a_tar_file_that_ends_before_the_db_is_called_truncated() {
+    let dir = case("changed-value-of-one-of-two");
+    sh(dir.path(), "tar -cf - n1/member/wal n1/member/snap | head -c 20000 > cut.tar");
+    let told = shown(dir.path(), "salvage cut.tar --output saved.db", 1);
+    assert!(told.contains("the db is missing") && told.contains("the tar file ends"), "{told}");
+}
+
+#[test]
 fn intact_pages_are_not_whole_if_the_wal_shows_a_loss() {
     for (name, member) in
         [("lost-page", "member"), ("changed-value-of-one-of-two", "n2"), ("log-cut-short", "n1")]

@@ -59,6 +59,11 @@ impl PackedMember {
         Located { path, db, member: Some((self.kind, self.dir.clone())) }
     }
 
+    /// The first finding about the archive, if it is truncated or damaged.
+    pub fn damage(&self) -> Option<&Finding> {
+        self.checked.findings.first()
+    }
+
     /// Describes the archive that this member came from. The result keeps the member's files alive.
     pub fn unpacked(self: Arc<Self>) -> Unpacked {
         let defaults = Unpacked::of(self.archive.clone(), Some(self.archive.kind()));

@@ -54,7 +54,14 @@ pub(super) fn open_packed_member(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let opened = open_member(member.located(), options, progress)?;
+    let opened = open_member(member.located(), options, progress);
+    let opened = match (opened, member.damage()) {
+        (Err(Error::NoDb { .. }), Some(damage)) => {
+            let why = format!("the db is missing, because {}", damage.message);
+            return Err(Error::Unusable { path: member.located().path, why });
+        }
+        (opened, _) => opened?,
+    };
     Ok(opened.unpacked_from(member.unpacked()))
 }
 

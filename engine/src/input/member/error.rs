@@ -105,7 +105,8 @@ pub enum Error {
         /// Which moments it has instead.
         why: String,
     },
-    /// A file that the moment of a continuous archive needs is damaged or missing.
+    /// A file that the moment of a continuous archive needs is damaged or missing, or a damaged tar
+    /// or zip file has lost the member's db.
     #[error("{}: {why}", path.display())]
     Unusable {
         /// The archive, or its base.
