@@ -1,8 +1,10 @@
 //! `salvage`: saves the readable data of a damaged db into a new data dir or db file.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
-    finding::{Consequence, Finding, Place, Severity, counted},
+    finding::{Code, Consequence, Finding, Place, Severity, counted},
     internal::{archive::has_packed_extension, shell},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
@@ -160,19 +162,44 @@ fn is_loss_outside_db(finding: &Finding) -> bool {
     })
 }
 
-/// Builds the answer in the default format: the facts, the losses, the findings and the next steps.
+/// How much an answer says about the damage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    /// It says where the data was found, and lists the first items of each kind.
+    Listed,
+    /// It counts what is lost, and shows one finding of each kind.
+    Counted,
+}
+
+/// Builds the answer in the default format. Without `--verbose`, the lists are folded if they do
+/// not fit a screen.
 fn judge(args: &args::Salvage, salvaged: &Salvaged) -> Judgement {
+    let listed = judge_with(args, salvaged, Detail::Listed);
+    if listed.fits_screen() || output::is_verbose() {
+        listed
+    } else {
+        judge_with(args, salvaged, Detail::Counted)
+    }
+}
+
+/// Formats the facts, the losses, the findings and the next steps.
+fn judge_with(args: &args::Salvage, salvaged: &Salvaged, detail: Detail) -> Judgement {
     let Salvaged { keys, report, .. } = salvaged;
     let mut facts = vec![
         ("output", escape(&salvaged.output.path.display().to_string())),
         ("revision", salvaged.revision.to_string()),
     ];
     if keys.doubtful > 0 || output::is_verbose() {
-        facts.push(("unverified", unverified_keys(salvaged)));
+        facts.push(("unverified", unverified_keys(salvaged, detail)));
     }
     let cluster_id = salvaged.cluster_id.filter(|_| output::is_verbose());
     facts.extend(cluster_id.map(|id| ("cluster", format!("{id}, with new member IDs"))));
-    facts.extend(describe_sources(salvaged));
+    match detail {
+        Detail::Listed => facts.extend(describe_sources(salvaged)),
+        Detail::Counted => facts.extend(count_losses(salvaged)),
+    }
+    facts.extend(describe_lost_buckets(salvaged));
+    facts.extend(describe_wal_use(salvaged));
     let mut text = output::fact_lines(&facts);
 
     if !report.source.tree.is_newest() && !salvaged.is_all_there() && !salvaged.wal.replaces_db {
@@ -180,16 +207,18 @@ fn judge(args: &args::Salvage, salvaged: &Salvaged) -> Judgement {
             "warning: the latest changes to authentication, leases and members may also be missing",
         );
     }
-    text += &render_losses(salvaged);
-    let damaged = salvaged
-        .damaged_records
-        .iter()
-        .map(|entry| output::with_hints_and_code(&entry.message, entry.code));
-    text += &render_list(
-        "damaged records that were copied unchanged (`etcdsnap verify` will also report them in the output file):",
-        damaged,
-        salvaged.damaged_records.len() as u64,
-    );
+    if detail == Detail::Listed {
+        text += &render_losses(salvaged);
+        let damaged = salvaged
+            .damaged_records
+            .iter()
+            .map(|entry| output::with_hints_and_code(&entry.message, entry.code));
+        text += &render_list(
+            "damaged records that were copied unchanged (`etcdsnap verify` will also report them in the output file):",
+            damaged,
+            salvaged.damaged_records.len() as u64,
+        );
+    }
     if salvaged.freed_may_help {
         text += &finding_line(
             "note: free pages may still contain the missing records; pass --include-freed to use them",
@@ -209,12 +238,19 @@ fn judge(args: &args::Salvage, salvaged: &Salvaged) -> Judgement {
     if output::is_verbose() {
         text += &render_list("unverified keys:", doubtful, keys.doubtful);
     }
-    let missing = salvaged.possibly_missing.iter().map(|key| visible(&key.0));
-    let title = "keys that the WAL puts, but that may be missing:";
-    text += &render_list(title, missing, salvaged.possibly_missing.len() as u64);
+    if detail == Detail::Listed {
+        let missing = salvaged.possibly_missing.iter().map(|key| visible(&key.0));
+        let title = "keys that the WAL puts, but that may be missing:";
+        text += &render_list(title, missing, salvaged.possibly_missing.len() as u64);
+    }
 
-    let (notes, problems): (Vec<_>, Vec<_>) =
+    let (notes, mut problems): (Vec<_>, Vec<_>) =
         other_findings(salvaged).into_iter().partition(|it| it.severity == Severity::Note);
+    if detail == Detail::Counted {
+        // Each alarm has its own effect on the new cluster.
+        let mut kinds = BTreeSet::new();
+        problems.retain(|it| kinds.insert((it.severity, it.code)) || it.code == Code::Alarm);
+    }
     let (main, others) = output::main_findings(&problems);
     for line in main.into_iter().chain(&notes).map(output::finding).chain(others) {
         text += &finding_line(&line);
@@ -224,6 +260,9 @@ fn judge(args: &args::Salvage, salvaged: &Salvaged) -> Judgement {
         let doctor = Request::new("doctor", [&args.path]).to_string();
         text += &output::command_line("To see whether the WAL can repair this, run: ", &doctor);
     }
+    if detail == Detail::Counted {
+        text += &wrapped("", "Add --verbose to list the losses and all findings.");
+    }
     text += &old_members_and_space(salvaged);
 
     let dry_run = if salvaged.output.dry_run { DRY_RUN } else { "" };
@@ -231,10 +270,11 @@ fn judge(args: &args::Salvage, salvaged: &Salvaged) -> Judgement {
     Judgement { verdict: verdict(salvaged), causes: String::new(), details: text, next }
 }
 
-/// Counts the unverified keys, and names the first unless `--verbose` lists them below.
-fn unverified_keys(salvaged: &Salvaged) -> String {
+/// Counts the unverified keys, and names the first if there is room, unless `--verbose` lists them
+/// below.
+fn unverified_keys(salvaged: &Salvaged, detail: Detail) -> String {
     let count = counted(salvaged.keys.doubtful, "key", "keys");
-    if output::is_verbose() {
+    if output::is_verbose() || detail == Detail::Counted {
         return count;
     }
     let names =
@@ -245,7 +285,7 @@ fn unverified_keys(salvaged: &Salvaged) -> String {
 
 /// Describes where the data was found.
 fn describe_sources(salvaged: &Salvaged) -> Vec<Fact<'static>> {
-    let Salvaged { report, wal, .. } = salvaged;
+    let report = &salvaged.report;
     let (source, records) = (&report.source, report.records);
     let mut facts = Vec::new();
     if !source.tree.is_newest() || output::is_verbose() {
@@ -266,18 +306,24 @@ fn describe_sources(salvaged: &Salvaged) -> Vec<Fact<'static>> {
         facts.push(("page size", format!("{} ({})", source.page_size, source.sizing.as_str())));
     }
 
-    let buckets = report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree);
-    let (lost, found): (Vec<_>, Vec<_>) = buckets.partition(|it| it.from == BucketFrom::Lost);
-    if !lost.is_empty() {
-        let names = Vec::from_iter(lost.iter().map(|bucket| visible(bucket.name.as_bytes())));
-        facts.push(("buckets", format!("lost: {}", names.join(", "))));
-    }
-    for bucket in found {
+    let is_found_outside_tree = |from| ![BucketFrom::Tree, BucketFrom::Lost].contains(from);
+    for bucket in report.buckets.iter().filter(|bucket| is_found_outside_tree(&bucket.from)) {
         let (name, from) = (visible(bucket.name.as_bytes()), bucket.from.as_str());
         let records = counted(bucket.records, "record", "records");
         facts.push(("bucket", format!("{name} has {records} ({from})")));
     }
+    facts
+}
 
+fn describe_lost_buckets(salvaged: &Salvaged) -> Option<Fact<'static>> {
+    let lost = salvaged.report.buckets.iter().filter(|bucket| bucket.from == BucketFrom::Lost);
+    let names = Vec::from_iter(lost.map(|bucket| visible(bucket.name.as_bytes())));
+    (!names.is_empty()).then(|| ("buckets", format!("lost: {}", names.join(", "))))
+}
+
+fn describe_wal_use(salvaged: &Salvaged) -> Vec<Fact<'static>> {
+    let wal = &salvaged.wal;
+    let mut facts = Vec::new();
     if wal.records_supplied > 0 {
         let records = counted(wal.records_supplied, "record", "records");
         facts.push(("WAL", format!("supplied {records} missing from the db")));
@@ -324,8 +370,35 @@ fn render_losses(salvaged: &Salvaged) -> String {
         &render_list("", keys.lost_records.iter().map(describe_lost_record), report.records.lost);
     text += &render_list("", keys.holes.iter().map(ToString::to_string), keys.hole_count);
 
-    let title = if salvaged.wal.replaces_db { "lost in the db" } else { "lost" };
-    if text.is_empty() { text } else { format!("{title}:\n{text}") }
+    if text.is_empty() { text } else { format!("{}:\n{text}", loss_title(salvaged)) }
+}
+
+fn loss_title(salvaged: &Salvaged) -> &'static str {
+    if salvaged.wal.replaces_db { "lost in the db" } else { "lost" }
+}
+
+/// Counts what [`render_losses`] lists, the damaged records, and the keys that may be missing.
+fn count_losses(salvaged: &Salvaged) -> Vec<Fact<'static>> {
+    let report = &salvaged.report;
+    let count = |count: u64, one, several| (count > 0).then(|| counted(count, one, several));
+
+    let losses = [
+        count(report.pages.lost.iter().map(|lost| lost.count).sum(), "page", "pages"),
+        count(2_usize.saturating_sub(report.source.metas) as u64, "meta page", "meta pages"),
+        count(report.records.lost, "record", "records"),
+        count(report.keys.hole_count, "range of revisions", "ranges of revisions")
+            .map(|ranges| format!("up to {ranges}")),
+    ];
+    let losses = Vec::from_iter(losses.into_iter().flatten().filter(|_| !salvaged.whole));
+    let damaged = count(salvaged.damaged_records.len() as u64, "record", "records");
+    let missing = count(salvaged.possibly_missing.len() as u64, "key", "keys");
+
+    let facts = [
+        (!losses.is_empty()).then(|| (loss_title(salvaged), losses.join(", "))),
+        damaged.map(|records| ("damaged", format!("{records}, copied unchanged"))),
+        missing.map(|keys| ("missing", format!("possibly {keys} that the WAL puts"))),
+    ];
+    facts.into_iter().flatten().collect()
 }
 
 fn describe_lost_pages(lost: &LostPages) -> String {

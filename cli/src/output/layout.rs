@@ -55,17 +55,22 @@ pub struct Judgement {
 }
 
 impl Judgement {
+    /// Returns whether the answer fits a screen, together with the notices that precede it.
+    pub fn fits_screen(&self) -> bool {
+        let texts = [&self.verdict.line, &self.causes, &self.details, &self.next];
+        held_rows() + texts.iter().map(|it| it.lines().count()).sum::<usize>() <= SCREEN_ROWS
+    }
+
     /// Returns the text, and the offset in it at which the notices belong.
     pub fn render(self) -> (String, usize) {
+        let fits_screen = self.fits_screen();
         let Self { verdict, causes, details, next } = self;
         let head = verdict.line + &causes;
-        let rows = held_rows()
-            + [&head, &details, &next].map(|it| it.lines().count()).iter().sum::<usize>();
 
         // The verdict has scrolled away by the end of a long answer, so its title is repeated.
         let title = verdict.title;
         let tail = match next.lines().count() {
-            _ if rows <= SCREEN_ROWS || title.is_empty() => next,
+            _ if fits_screen || title.is_empty() => next,
             0 | 1 => format!("{title}: see the details above.\n{next}"),
             _ if next.contains("  1. ") => format!("{next}{title}: begin with step 1.\n"),
             _ => format!("{next}{title}: see the details and commands above.\n"),

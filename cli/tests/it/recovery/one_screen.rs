@@ -213,6 +213,21 @@ fn one_damaged_backup_of_twelve_is_the_first_and_the_last_line() {
 }
 
 #[test]
+fn a_long_answer_of_salvage_counts_its_losses() {
+    let dir = case("restored-db-damaged");
+    sh(dir.path(), "dd if=/dev/zero of=n2/member/snap/db bs=4096 seek=16 count=1 conv=notrunc");
+    let line = "salvage n2 --output new --dry-run";
+
+    let screen = Screen::of(dir.path(), "folded", line);
+
+    assert!(screen.rows() <= 24, "{}", screen.text);
+    assert!(screen.words().contains("lost: 1 page, 2 meta pages"), "{}", screen.text);
+    assert!(screen.assert_losses_mentioned() > 0);
+    let verbose = shown(dir.path(), &format!("{line} --verbose"), 1);
+    assert!(verbose.contains("page 16 of bucket key"), "{verbose}");
+}
+
+#[test]
 fn several_intact_members_keep_the_limit_of_a_purged_wal() {
     let dir = case("versions-in-purged-wal");
     sh(dir.path(), "cp -r m1 m2");
