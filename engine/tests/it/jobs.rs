@@ -215,8 +215,9 @@ fn what_looks_like_damage_below_a_server_that_writes_is_not_believed() {
     // The other inputs are still judged.
     let still = db("clean-36", dir.path());
     let judged = doctor::doctor(&[path, still], &[], &reading, &writing, &Said).unwrap();
-    assert!(!judged.sound);
+    assert!(!judged.sound && judged.verdict != doctor::Verdict::Healthy);
     assert_eq!(judged.members.len(), 2);
+    assert!(judged.summary.contains("kept changing, and were not checked"), "{}", judged.summary);
     let said = serde_json::to_string(&judged).unwrap();
     assert!(said.contains("StopServer"), "{said}");
 }

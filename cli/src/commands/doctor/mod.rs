@@ -171,6 +171,12 @@ impl Words for NodeWords<'_> {
     }
 
     fn refused(&self, path: &Path, error: &Error) {
-        self.general.refused(path, error);
+        // The advice is the same for each running member, and the last error has it.
+        if error.is_due_to_changed_files() {
+            let path = visible(path.as_os_str().as_encoded_bytes());
+            self.general.0.warn(&format!("error: {path} kept changing, and was not checked"));
+        } else {
+            self.general.refused(path, error);
+        }
     }
 }

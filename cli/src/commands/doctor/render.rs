@@ -88,7 +88,7 @@ pub(super) fn wrapped(prefix: &str, text: &str) -> String {
 }
 
 /// Returns whether the [`brief_report`] is enough: no finding needs attention, the cluster needs no
-/// repair, and the next step is a single command.
+/// repair, either all members run or none does, and the next step is a single command.
 fn allows_brief_report(answer: &Answer) -> bool {
     let members = || answer.members.iter();
     let mut findings = answer.findings.iter().chain(members().flat_map(|member| &member.findings));
@@ -98,9 +98,16 @@ fn allows_brief_report(answer: &Answer) -> bool {
     // A command must not be read without its condition, or without what comes before it.
     let stands_alone = |first: &Step| first.only_if.is_none() && first.actions().count() == 1;
     are_findings_harmless
+        && !is_partly_running(answer)
         && needs_no_repair(answer)
         && answer.is_next_step_one_command
         && answer.next_short.first().is_some_and(stands_alone)
+}
+
+/// Returns whether etcd is running on some of the data dirs, but not on all of them.
+fn is_partly_running(answer: &Answer) -> bool {
+    let data_dirs = || answer.members.iter().filter(|member| member.role != MemberRole::Snapshot);
+    data_dirs().any(|member| member.running) && data_dirs().any(|member| !member.running)
 }
 
 /// Returns whether the data is healthy, and either every voter is present and can start, or all
@@ -114,15 +121,17 @@ pub(super) fn needs_no_repair(answer: &Answer) -> bool {
 }
 
 /// Returns the verdict for the first line. The JSON's verdict is about the best input, but this one
-/// is about all of them, so it is HEALTHY only if every input is intact and the files show a
-/// quorum.
+/// is about all of them, so it is HEALTHY only if every input is intact, no member is down
+/// while others run, and the files show a quorum.
 fn verdict(answer: &Answer) -> output::Verdict {
     let summary = escape(&answer.summary);
     let lacks_quorum = answer.quorum.as_ref().is_some_and(|it| it.voters > 1 && !it.majority);
     let uneasy = |title, summary: &str| output::Verdict::new(title, Tone::Uneasy, summary);
     match answer.verdict {
         _ if answer.doubt => uneasy("RECOVERABLE-WITH-POSSIBLE-LOSS", &summary),
-        Verdict::Healthy if !answer.sound => uneasy("NEEDS ATTENTION", &summary),
+        Verdict::Healthy if !answer.sound || !answer.down.is_empty() => {
+            uneasy("NEEDS ATTENTION", &summary)
+        }
         Verdict::Healthy if lacks_quorum => {
             uneasy("QUORUM UNKNOWN", &format!("{summary}. No damage was found"))
         }
@@ -225,12 +234,26 @@ fn full_report(answer: &Answer) -> Judgement {
     }
 }
 
-/// Formats the main damage of each path. If there are several paths, each line begins with the one
-/// that is damaged.
+/// Groups the `items` that are equal, each with the paths that it belongs to. The order is that of
+/// their first occurrence.
+fn group_by_value<'a, T: PartialEq>(
+    items: impl IntoIterator<Item = (&'a MemberAnswer, T)>,
+) -> Vec<(Vec<String>, T)> {
+    let mut groups: Vec<(Vec<String>, T)> = Vec::new();
+    for (member, value) in items {
+        match groups.iter_mut().find(|(_, known)| *known == value) {
+            Some((paths, _)) => paths.push(member.path.clone()),
+            None => groups.push((vec![member.path.clone()], value)),
+        }
+    }
+    groups
+}
+
+/// Formats the main damage of each path. If there are several paths, each line begins with those
+/// that are damaged in this way.
 fn causes(answer: &Answer) -> String {
-    let cause_lines = |path: &str, mut findings: Vec<Finding>| {
-        findings.retain(|finding| finding.severity == Severity::Damage);
-        let (main, others) = output::main_findings(&findings);
+    let cause_lines = |path: &str, findings: &[Finding]| {
+        let (main, others) = output::main_findings(findings);
 
         let prefix = format!("{}: ", output::coloured("cause", Tone::Bad));
         let mut text = String::new();
@@ -241,50 +264,78 @@ fn causes(answer: &Answer) -> String {
         text.extend(others.map(|others| wrapped("       ", &others)));
         text
     };
+    let only_damage = |mut findings: Vec<Finding>| {
+        findings.retain(|finding| finding.severity == Severity::Damage);
+        findings
+    };
 
-    let mut text = cause_lines("", general_findings(answer).cloned().collect());
-    for member in &answer.members {
-        let path =
-            if answer.members.len() > 1 { format!("{}: ", member.path) } else { String::new() };
-        text += &cause_lines(&path, member_findings(member, answer));
+    let mut text = cause_lines("", &only_damage(general_findings(answer).cloned().collect()));
+    let members = answer.members.iter();
+    for (paths, damage) in
+        group_by_value(members.map(|it| (it, only_damage(member_findings(it, answer)))))
+    {
+        let paths = if answer.members.len() > 1 { paths.join(", ") + ": " } else { String::new() };
+        text += &cause_lines(&paths, &damage);
     }
     text
 }
 
 /// Formats the verdict on each path, its facts, and its findings other than damage. Paths that
-/// would get the same text share it.
+/// would get the same text share it. A finding that several paragraphs would repeat follows them
+/// once, with its paths.
 fn paragraphs(answer: &Answer) -> String {
-    let mut groups: Vec<(Vec<String>, (String, String))> = Vec::new();
-    for member in &answer.members {
-        let (path, text) = (escape(&member.path), paragraph(member, answer));
-        match groups.iter_mut().find(|(_, known)| *known == text) {
-            Some((paths, _)) => paths.push(path),
-            None => groups.push((vec![path], text)),
-        }
-    }
+    let members = || answer.members.iter();
+    let paragraph_count =
+        group_by_value(members().map(|it| (it, paragraph(it, answer, &[])))).len();
+    let findings = members()
+        .flat_map(|member| minor_findings(member, answer).into_iter().map(move |it| (member, it)));
+    let mut shared = group_by_value(findings);
+    shared.retain(|(paths, _)| paths.len() > 1 && paragraph_count > 1);
 
-    let format_group = |(paths, (line, findings)): (Vec<String>, (String, String))| {
-        hanging(&format!("{}: {line}", output::name_list(&paths))) + &findings
-    };
-    groups.into_iter().map(format_group).collect()
+    let mut text = String::new();
+    for (paths, (line, findings)) in
+        group_by_value(members().map(|it| (it, paragraph(it, answer, &shared))))
+    {
+        let paths = Vec::from_iter(paths.iter().map(|path| escape(path)));
+        text += &(hanging(&format!("{}: {line}", output::name_list(&paths))) + &findings);
+    }
+    for (paths, finding) in shared {
+        text += &finding_line_about("", &format!("{}: ", paths.join(", ")), &finding);
+    }
+    text
 }
 
-/// Returns the verdict and facts that follow a member's path, and the lines with its findings.
-fn paragraph(member: &MemberAnswer, answer: &Answer) -> (String, String) {
+/// Returns the warnings and notes about one path.
+fn minor_findings(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
+    let findings = member_findings(member, answer);
+    let minor = findings.iter().filter(|it| it.severity != Severity::Damage);
+    minor.map(|finding| shorten_snapshot_warning(finding, member)).collect()
+}
+
+/// Returns the verdict and facts that follow a member's path, and the lines with its findings,
+/// except for those that it has `shared` with other paths.
+fn paragraph(
+    member: &MemberAnswer,
+    answer: &Answer,
+    shared: &[(Vec<String>, Finding)],
+) -> (String, String) {
     let mut line = match is_intact_backup(member, answer) {
         true => output::coloured("intact", Tone::Good),
         false => output::coloured(&member.verdict_name().to_uppercase(), tone(member.verdict)),
     };
-    let facts = facts(member);
+    let mut facts = facts(member);
+    if answer.down.contains(&member.path) {
+        facts.insert(0, "not running".to_owned());
+    }
     if !facts.is_empty() {
         line += &format!(" ({})", facts.join(", "));
     }
 
     let mut text = String::new();
-    for finding in
-        member_findings(member, answer).iter().filter(|it| it.severity != Severity::Damage)
-    {
-        text += &finding_line("  ", &shorten_snapshot_warning(finding, member));
+    for finding in minor_findings(member, answer) {
+        if shared.iter().all(|(_, other)| *other != finding) {
+            text += &finding_line("  ", &finding);
+        }
     }
     if let Some(rebuilt) = &member.rebuilt {
         text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
@@ -420,6 +471,11 @@ fn shorten_snapshot_warning(finding: &Finding, member: &MemberAnswer) -> Finding
 
 /// Formats a warning or a note. A note is empty without `--verbose`.
 fn finding_line(indent: &str, finding: &Finding) -> String {
+    finding_line_about(indent, "", finding)
+}
+
+/// Like [`finding_line`], with `subject` before the message.
+fn finding_line_about(indent: &str, subject: &str, finding: &Finding) -> String {
     if finding.severity == Severity::Note && !is_verbose() {
         return String::new();
     }
@@ -430,5 +486,5 @@ fn finding_line(indent: &str, finding: &Finding) -> String {
         Code::FileOwner => format!("{} [{}]", escape(&finding.message), finding.code),
         code => output::with_hints_and_code(&output::plain_message(finding), code),
     };
-    wrapped(&format!("{indent}{label}: "), &message)
+    wrapped(&format!("{indent}{label}: "), &(escape(subject) + &message))
 }

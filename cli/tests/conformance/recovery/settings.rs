@@ -203,6 +203,11 @@ fn etcdutl_backup(dir: &Path) -> Result<()> {
         "etcdsnap verify m0; etcdsnap restore m0/member/snap/db --skip-hash-check --data-dir new",
     )?;
     ensure!(desk.ok("etcdsnap keys new")? == "/in-db\n/in-wal\n");
+    let diagnosis = desk.json("doctor m0")?;
+    ensure!(diagnosis["members"][0]["role"] == "voter", "{diagnosis}");
+    let first_command = diagnosis["next"][0]["command"].to_string();
+    ensure!(first_command.contains("etcdsnap recover m0"), "{diagnosis}");
+    desk.ok("etcdsnap recover m0 --output recovered.db")?;
 
     spec.extra = vec!["--force-new-cluster".into()];
     let member = Member::start(spec)?;

@@ -186,12 +186,18 @@ impl Ward {
 
     /// Runs this command of `doctor`, and those of its steps that apply.
     pub fn follow(&mut self, doctor: &str) -> Result<()> {
+        self.follow_also(doctor, &[])
+    }
+
+    /// Like [`Self::follow`], and also runs the steps whose conditions begin with one of `situations`.
+    pub fn follow_also(&mut self, doctor: &str, situations: &[&str]) -> Result<()> {
         let said = self.json(doctor)?;
         let others_run = self.nodes[1..].iter().any(|node| node.server.is_some());
         let is_lost = self.nodes[0].server.is_none();
         for step in list(&said["next"]) {
             let (only_if, command) = (text(&step["onlyIf"]), text(&step["command"]));
             let applies = only_if.is_empty()
+                || situations.iter().any(|it| only_if.starts_with(it))
                 || only_if.ends_with("should become a member again")
                 || only_if.starts_with("only if the data dir of") && is_lost
                 || only_if.starts_with("only if the missing WALs") && !others_run

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::time::Time;
 use serde_json::json;
 
-use super::ward::{Node, Ward};
+use super::ward::{Node, Ward, eventually};
 use crate::support::{
     gateway::key,
     peers::{Line, Needs},
@@ -25,6 +25,8 @@ pub fn trials(suite: &mut Suite) {
     suite.add("wiped::a_cluster_with_a_wiped_voter_is_not_healthy", needs(), wiped_voter);
     suite.add("wiped::the_db_of_a_failed_start_is_no_divergence", needs(), failed_start);
     suite.add("wiped::a_sole_member_is_noticed_and_its_backup_is_kept", needs(), wiped_sole_member);
+    suite.add("wiped::a_member_that_panics_is_named_and_replaced", needs(), lost_last_writes);
+    suite.add("wiped::an_empty_voter_rejoins_if_the_third_member_runs", needs(), empty_voter);
     for (line, state, is_stopped) in [(Line::V35, "running", false), (Line::V37, "stopped", true)] {
         suite.add(
             format!("wiped::a_{state}_member_that_has_split_off_is_saved_and_rejoins"),
@@ -69,6 +71,54 @@ fn wiped_voter(dir: &Path) -> Result<()> {
         !answer.contains("stop it first") && !answer.contains("no recovery is required"),
         "{answer}"
     );
+    Ok(())
+}
+
+/// The files of the member are intact, but its leader knows that it once had more entries.
+fn lost_last_writes(dir: &Path) -> Result<()> {
+    let mut ward = Ward::new(dir, Line::V36, 3, &[])?;
+    ward.nodes[0].stop()?;
+    ward.sh("cp -a DATA-DIR DATA-DIR.on-disk")?;
+    ward.nodes[0].start()?;
+    ward.write("later")?;
+    ward.is_well()?;
+    ward.nodes[0].stop()?;
+    ward.sh("rm -r DATA-DIR; mv DATA-DIR.on-disk DATA-DIR")?;
+
+    let doctor = "etcdsnap doctor DATA-DIR OTHER-DATA-DIRS";
+    let down = json!([ward.nodes[0].spec.data_dir]);
+    eventually(|| {
+        let answer = ward.json(doctor)?;
+        ensure!(answer["down"] == down && answer["verdict"] == "healthy", "{answer}");
+        Ok(())
+    })?;
+    ward.follow_also(doctor, &["only if the start fails"])?;
+
+    ensure!(ward.is_well()? == 80);
+    Ok(())
+}
+
+/// The second member was stopped before the last writes, which only the third one still has.
+fn empty_voter(dir: &Path) -> Result<()> {
+    let mut ward = Ward::new(dir, Line::V36, 3, &[])?;
+    ward.nodes[1].stop()?;
+    ward.write("later")?;
+    ward.nodes[0].stop()?;
+    ward.nodes[2].stop()?;
+    fs::remove_dir_all(&ward.nodes[0].spec.data_dir)?;
+    ward.nodes[0].start()?;
+    eventually(|| {
+        let answer = ward.json("etcdsnap doctor DATA-DIR")?;
+        ensure!(answer["findings"].to_string().contains("only-bootstrapped"), "{answer}");
+        Ok(())
+    })?;
+    ward.nodes[0].server.take().context("it does not run")?.sigkill()?;
+    ward.nodes[2].start()?;
+    eventually(|| ward.nodes[2].gateway().call("maintenance/status", &json!({})))?;
+
+    ward.follow(&format!("etcdsnap doctor DATA-DIR {}", ward.nodes[1].spec.data_dir.display()))?;
+
+    ensure!(ward.is_well()? == 80);
     Ok(())
 }
 

@@ -13,6 +13,7 @@ pub mod health;
 pub mod histories;
 pub mod inventory;
 pub mod joining;
+mod members_down;
 pub mod mending;
 pub mod node_steps;
 pub mod odd_dirs;

@@ -804,4 +804,8 @@ catalogue! {
     UnknownOutcome("unknown-outcome", Member, [Warning: Harmless],
         "The files are intact. Some patch releases of etcd accept this request and others refuse it, and the db does not contain the result yet. etcdsnap follows the rules of the release that it is tested with.",
         "Start the member with its own release of etcd, or use a member or a backup whose db contains the entry. Otherwise, check the keys of that entry.", [ShowLog]),
+    /// A voting member has only the entries of its bootstrap.
+    OnlyBootstrapped("only-bootstrapped", Cluster, [Warning: Harmless],
+        "If a member starts on an empty data dir with its original settings, etcd bootstraps it again with the same member ID. The member has forgotten the writes that it acknowledged, and votes for any other member. The first start of a new cluster leaves the same files.",
+        "Do not start this member. Remove it from the cluster, and let it join as a new member. If you think that the whole cluster is new, run doctor on the data dirs of all voting members to confirm that.", [DiagnoseAll]),
 }

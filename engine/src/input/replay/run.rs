@@ -326,9 +326,6 @@ fn foreign_owner(
     log: &Log<'_>,
     boot: &Boot<'_>,
 ) -> Result<Option<MemberId>, BoltError> {
-    /// `etcdutl backup` keeps the WAL's owner, but replaces the members by one with this name.
-    const BACKUP_MEMBER: &str = "etcdctl-v2-backup";
-
     let Some(metadata) = log.metadata else { return Ok(None) };
     let owner = MemberId(metadata.node_id());
     let listed = members::members(store)?.records;
@@ -339,7 +336,7 @@ fn foreign_owner(
     let left_by_restore = log
         .restored()
         .is_some_and(|last| boot.line == Line::V3_4 || meta.consistent_index == Some(last));
-    let is_backup = listed.iter().any(|member| member.name == BACKUP_MEMBER);
+    let is_backup = listed.iter().any(members::Member::is_backup_placeholder);
     Ok((!left_by_restore && !is_backup && !listed.is_empty() && !is_known).then_some(owner))
 }
 

@@ -25,6 +25,14 @@ pub struct Member {
     pub client_urls: Vec<String>,
 }
 
+impl Member {
+    /// Whether this is the member with which `etcdutl backup` replaces all others. The WAL of that
+    /// backup keeps its owner.
+    pub(crate) fn is_backup_placeholder(&self) -> bool {
+        self.name == "etcdctl-v2-backup"
+    }
+}
+
 /// Reads a member id, which etcd writes as a JSON number even if it is above 2^53.
 fn member_number<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MemberId, D::Error> {
     u64::deserialize(deserializer).map(MemberId)

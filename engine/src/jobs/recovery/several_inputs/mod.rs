@@ -422,6 +422,7 @@ impl<'e> Examiner<'e> {
     /// has found a path nearby that the user probably meant, the result names it.
     fn unreadable(&self, path: &Path, error: &Error) -> Examined {
         let mut unread = Examined::unreadable(path, self.words.sentence(error));
+        unread.facts.kept_changing = error.is_due_to_changed_files();
         unread.facts.inside = match error.cause() {
             Cause::Locate(datadir::Error::NoDatabase { nearby, .. }) => {
                 nearby.meant().map(Path::to_path_buf)

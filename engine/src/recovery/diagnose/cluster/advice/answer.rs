@@ -73,6 +73,9 @@ pub struct Answer {
     pub guide_section: Option<&'static str>,
     /// All paths, in the given order.
     pub members: Vec<MemberAnswer>,
+    /// The paths of the voters and learners that are not running, if another member is.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub down: Vec<String>,
     /// Number of entries of the chosen path that its own files do not prove to be committed.
     pub entries_uncommitted: u64,
     /// The newest revision of the chosen path that is known to be committed.

@@ -89,6 +89,9 @@ fn verdict_after_comparison(
         let verdict_with_other_db = context.recovery_source().and_then(Facts::verdict);
         return Some(verdict_with_other_db.unwrap_or(Verdict::Recoverable));
     }
+    if input.standing.is_only_bootstrapped() {
+        return Some(Verdict::Empty);
+    }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
         return Some(verdict_on_own_files.max(Verdict::RecoverableWithLoss));

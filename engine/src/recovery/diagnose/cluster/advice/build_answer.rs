@@ -5,7 +5,7 @@ use super::{
     answer_sections::{key_difference_rows, member_rows, missing_write_rows, quorum_answer},
     choice_reason::reason_for_choice,
     cluster_findings::findings_about_cluster,
-    context::{AdviceContext, has_damage},
+    context::{AdviceContext, ComparedInput, has_damage},
     difference_findings::{missing_entry_findings, snapshot_findings},
     divergence_findings::summarize_divergence,
     input_findings::{findings_about_each_input, unreadable_input_finding},
@@ -51,14 +51,16 @@ pub(crate) fn build_answer(
 
     let is_single_input = context.facts.len() == 1;
     let is_everything_intact = verdict != Verdict::RecoverableWithLoss
-        && context.facts.iter().all(|input| is_undamaged_input(input, is_single_input))
+        && context.inputs().all(|input| is_undamaged_input(input, is_single_input))
         && !has_damage(&findings);
+    let dirs_down = context.dirs_of_members_down();
     if verdict == Verdict::Healthy && !is_everything_intact {
         // The verdict is that on the chosen state, but the exit code covers every path.
-        let inputs = context.facts.iter().filter(|it| !is_undamaged_input(it, is_single_input));
-        let paths = Vec::from_iter(inputs.map(|input| input.path.display().to_string()));
+        let inputs = context.inputs().filter(|it| !is_undamaged_input(*it, is_single_input));
+        let paths = Vec::from_iter(inputs.map(|input| context.path(input.index)));
         if !paths.is_empty() {
-            summary += &format!(", but there is a problem with {}", joined_with_and(&paths));
+            let separator = if dirs_down.is_empty() { ", but there" } else { ". There" };
+            summary += &format!("{separator} is a problem with {}", joined_with_and(&paths));
         }
     }
 
@@ -104,6 +106,7 @@ pub(crate) fn build_answer(
         guide_section: is_bitnami(context.facts).then_some(CONTAINER_GUIDE_SECTION),
         next: next.steps,
         members: member_rows(context, decision),
+        down: dirs_down.iter().map(|dir| context.path(*dir)).collect(),
         differences: key_difference_rows(context, decision),
         entries_uncommitted: source_state.map_or(0, |state| state.entries_uncommitted),
         revision_committed: source_state.and_then(|state| state.revision_committed),
@@ -161,9 +164,10 @@ fn without_duplicates(findings: Vec<Finding>) -> Vec<Finding> {
 }
 
 /// Whether `input` was readable and shows neither damage nor a loss.
-fn is_undamaged_input(input: &Facts, is_single_input: bool) -> bool {
-    match input.verdict() {
-        Some(Verdict::Healthy | Verdict::Recoverable) => !has_damage(input.findings()),
+fn is_undamaged_input(input: ComparedInput<'_>, is_single_input: bool) -> bool {
+    match input.facts.verdict() {
+        _ if input.standing.is_only_bootstrapped() => false,
+        Some(Verdict::Healthy | Verdict::Recoverable) => !has_damage(input.facts.findings()),
         // An empty data dir alone is fine. Next to others, it means that a member is missing.
         Some(Verdict::Empty) => is_single_input,
         Some(Verdict::RecoverableWithLoss | Verdict::SalvageOnly) | None => false,

@@ -71,6 +71,13 @@ impl ComparedInput<'_> {
         self.standing.has_lost_raft_state()
     }
 
+    /// Whether this is a voter that was, or may have been, bootstrapped again after it had lost its
+    /// data, and has received no entry since then.
+    pub fn is_emptied_voter(&self) -> bool {
+        self.standing.is_only_bootstrapped()
+            || (self.is_outdated_copy() && self.facts.has_only_bootstrap_entries())
+    }
+
     pub fn counts_toward_quorum(&self) -> bool {
         self.standing.counts()
     }
@@ -306,6 +313,28 @@ impl<'g> AdviceContext<'g> {
 
     pub(super) fn has_running_member(&self) -> bool {
         self.facts.iter().any(|input| input.running)
+    }
+
+    /// Whether the only obstacle to reading the `inputs` is that their files kept changing.
+    pub(super) fn have_all_kept_changing(&self, inputs: &[InputIndex]) -> bool {
+        inputs.iter().all(|input| self.facts.for_input(*input).is_some_and(|it| it.kept_changing))
+    }
+
+    /// Returns the data dirs of the voters and learners that are not running although another
+    /// member is. A copy of a running member's dir does not count, nor does an older copy.
+    pub(super) fn dirs_of_members_down(&self) -> Vec<InputIndex> {
+        if !self.has_running_member() {
+            return Vec::new();
+        }
+
+        let is_down = |input: &ComparedInput<'_>| {
+            let mut dirs = self.facts.iter().filter(|dir| dir.member == input.facts.member);
+            matches!(input.standing.role, Role::Voter | Role::Learner)
+                && input.facts.is_data_dir()
+                && !input.standing.has_newer_copy()
+                && !dirs.any(|dir| dir.running)
+        };
+        self.inputs().filter(is_down).map(|input| input.index).collect()
     }
 
     /// Whether the chosen data has every raft entry that was acknowledged to a client. This

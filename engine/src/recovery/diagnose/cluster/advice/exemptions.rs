@@ -143,7 +143,11 @@ pub(super) fn count_whole_wals(
     let dirs_of = |voter| context.inputs().filter(move |input| input.belongs_to_one_of(&[voter]));
     let looks_whole = |input: ComparedInput<'_>| {
         let is_current = match input.standing.discount {
-            Some(DistrustReason::Forgetful | DistrustReason::Older(_)) => false,
+            Some(
+                DistrustReason::Forgetful
+                | DistrustReason::OnlyBootstrapped
+                | DistrustReason::Older(_),
+            ) => false,
             // Another copy of this member's dir is damaged, and may be the newer one.
             Some(DistrustReason::Doubtful(other)) => {
                 context.input_at(other).is_some_and(|other| shows_end_of_wal(other, inputs))

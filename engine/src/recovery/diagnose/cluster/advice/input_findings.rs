@@ -105,6 +105,14 @@ fn outdated_copy_finding(context: &AdviceContext<'_>, input: ComparedInput<'_>) 
             );
             Some(Finding::damage(Code::RolledBack, Place::File, message))
         }
+        DistrustReason::OnlyBootstrapped => {
+            let message = format!(
+                "{path} has only the entries that etcd writes when it starts on an empty data dir. \
+                 Unless the whole cluster is new, this member ({member}) must rejoin. Otherwise, \
+                 it could help elect a leader that is missing acknowledged writes"
+            );
+            Some(Finding::warning(Code::OnlyBootstrapped, Place::File, message))
+        }
         DistrustReason::RolledBack => {
             let last_index = input.facts.log.as_ref().map_or(0, |log| log.last().index);
             let commit_index = context.quorum().map_or(0, |quorum| quorum.committed);

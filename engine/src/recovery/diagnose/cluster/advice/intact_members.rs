@@ -54,6 +54,17 @@ impl IntactMembers {
         self.voters.len() >= quorum.conf.majority()
     }
 
+    /// Whether these voters form a quorum without the stopped ones, so that those can be replaced.
+    pub(super) fn is_majority_running(&self, context: &AdviceContext<'_>, quorum: &Quorum) -> bool {
+        self.running_voters(context).len() >= quorum.conf.majority()
+    }
+
+    pub(super) fn running_voters(&self, context: &AdviceContext<'_>) -> Vec<MemberId> {
+        let is_running =
+            |id: &MemberId| startable_data_dir(context, *id).is_some_and(|dir| dir.running);
+        self.voters.iter().copied().filter(is_running).collect()
+    }
+
     /// Returns the client URLs of each voter. Learners are left out, because they refuse most
     /// requests.
     pub(super) fn client_urls(&self, context: &AdviceContext<'_>) -> Vec<Vec<String>> {

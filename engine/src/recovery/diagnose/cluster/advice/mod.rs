@@ -19,6 +19,7 @@
 //! | diverged member | A member whose data differs from that of the others after the same raft entries. |
 //! | trusted WAL | A WAL that is not known or suspected to be damaged, incomplete or outdated. |
 //! | intact voter | A voter with a trusted WAL whose data dir can be started, perhaps after damaged files are moved away. |
+//! | emptied voter | A voter with only its bootstrap entries, which may have been started on an empty data dir after it had acknowledged writes. |
 //! | unused file, leftover, stray | A file that lies in or next to an input, and that etcd does not read. |
 //! | launch settings | What the systemd unit or static pod manifest of one node says about its etcd. |
 //! | short advice | The version of the steps that uses etcdsnap's own commands where it can. See `step`. |
@@ -36,6 +37,7 @@ pub(super) mod distribution_steps;
 mod divergence_findings;
 mod divergence_steps;
 mod doctor_commands;
+mod emptied_voter_steps;
 mod etcdctl;
 mod exemptions;
 mod export_steps;

@@ -46,6 +46,8 @@ pub(super) enum OldCluster {
     CanStart,
     /// It may still be running without these members, which can then rejoin it.
     MayBeRunning,
+    /// It has no quorum now, but regains it if the absent voters run and the intact ones start.
+    MayRegainQuorum,
     /// No step starts or rejoins it.
     NotContinued,
 }

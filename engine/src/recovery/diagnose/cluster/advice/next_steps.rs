@@ -9,6 +9,7 @@ use super::{
         doctor_command, doctor_command_for_all, doctor_command_with_file,
         doctor_task_with_replacements,
     },
+    emptied_voter_steps::stop_emptied_voter_steps,
     node_commands::ClusterNodes,
     nospace_steps::should_clear_nospace_first,
     rejoin_steps::ClusterToRejoin,
@@ -57,18 +58,27 @@ pub(super) fn plan_next_steps(
         "check the data dir found under the specified directory",
         nested_data_dir_step(context, user_options),
     );
-    let has_unreadable_input =
-        matches!(decision.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
-    if has_unreadable_input && next.steps.is_empty() {
-        let why = "correct each unreadable path. Omit a path only if its data is lost for good. \
-            An unreadable path may contain writes that exist nowhere else, so etcdsnap does not \
-            suggest a new cluster yet";
-        next.add_with_headline(
-            "correct the paths and check again",
-            [step(why, doctor_command_for_all(context))],
-        );
+    if let Some(RecoveryObstacle::UnreadableInputs(inputs)) = &decision.obstacle
+        && next.steps.is_empty()
+    {
+        let (headline, why) = if context.have_all_kept_changing(inputs) {
+            (
+                "check again",
+                "check again when etcd writes less. If it is always busy, take a snapshot of each \
+                 running member, and pass that instead of its data dir",
+            )
+        } else {
+            (
+                "correct the paths and check again",
+                "correct each unreadable path. Omit a path only if its data is lost for good. An \
+                 unreadable path may contain writes that exist nowhere else, so etcdsnap does not \
+                 suggest a new cluster yet",
+            )
+        };
+        next.add_with_headline(headline, [step(why, doctor_command_for_all(context))]);
     }
     next.add_with_headline("stop the process that has locked the db", db_lock_step(context));
+    next.add_with_headline("stop each member that has no data", stop_emptied_voter_steps(&nodes));
 
     next.add_with_headline(
         "compare the data dirs of all voters",

@@ -10,6 +10,7 @@ use super::{
     corrupt_alarm_steps::is_corrupt_alarm_active,
     distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
+    intact_members::{IntactMembers, startable_data_dir},
     move_steps::move_data_dir_away_step,
     new_cluster_steps::OldCluster,
     node_commands::ClusterNodes,
@@ -33,9 +34,12 @@ use crate::{
             launch::NodeLaunchSettings,
         },
     },
+    recovery::input_index::InputIndex,
 };
 
 const IF_OTHERS_RUN: &str = "only if the other members still run";
+const START_FAILS: &str =
+    "the start fails, for example with \"permanently removed\" or \"tocommit is out of range\"";
 
 /// The cluster that stopped members may rejoin, with the last membership that the files show.
 pub(super) struct ClusterToRejoin<'r> {
@@ -109,28 +113,35 @@ impl<'r> ClusterToRejoin<'r> {
         );
     }
 
-    /// Adds the steps that bring stopped members back into a cluster that may still have quorum
-    /// without them: check for a leader, start the intact members, and replace the others. Adds
-    /// nothing if the remaining voters cannot form a quorum or there is no member to bring back.
-    /// Returns what the steps assume about the cluster.
-    pub fn add_rejoin_steps(&self, next: &mut StepList) -> OldCluster {
+    /// Adds the steps that bring stopped members back into a cluster whose other members may still
+    /// run: check those, start the intact members, and replace the others. Adds nothing if that
+    /// cannot give a quorum or there is no member to bring back. Returns what the steps assume
+    /// about the cluster. The data of `diverged_dirs` is or may be wrong.
+    pub fn add_rejoin_steps(
+        &self,
+        diverged_dirs: &[InputIndex],
+        next: &mut StepList,
+    ) -> OldCluster {
         let mut running_voters = self.possibly_running_voters();
-        if !self.may_have_quorum(&running_voters) {
-            return OldCluster::NotContinued;
-        }
-        let plan = self.plan_rejoin();
+        let plan = self.plan_rejoin(diverged_dirs);
         let has_member_to_bring_back = !plan.action_summaries.is_empty();
-        if !has_member_to_bring_back {
+        let may_have_leader = self.may_have_quorum(&running_voters);
+        if !has_member_to_bring_back
+            || !(may_have_leader || self.may_regain_quorum(&running_voters, &plan))
+        {
             return OldCluster::NotContinued;
         }
 
         let etcdctl =
             EtcdctlCommands::new(self.nodes, &self.roster.client_urls(&running_voters).concat());
-        let mut main_steps = vec![self.leader_check_step(&etcdctl)];
+        let mut main_steps = vec![match may_have_leader {
+            true => self.leader_check_step(&running_voters, &etcdctl),
+            false => self.data_check_step(&running_voters),
+        }];
+        let must_start_several = !may_have_leader && plan.dirs_to_start.len() > 1;
         for data_dir in &plan.dirs_to_start {
-            main_steps.push(self.start_step(data_dir));
-            running_voters
-                .extend(data_dir.member.filter(|id| self.membership.voters.contains(&id.0)));
+            main_steps.push(self.start_step(data_dir, must_start_several));
+            running_voters.extend(self.voter_of(data_dir));
         }
         let are_all_inputs_stopped = !self.context.has_running_member();
         // `alarm disarm` ends every alarm, so it must wait until the corrupt member is known.
@@ -144,29 +155,81 @@ impl<'r> ClusterToRejoin<'r> {
             );
         }
 
-        let has_only_leader_check = main_steps.len() == 1;
+        let first_replacement_step = main_steps.len();
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
-        if has_only_leader_check && let [damaged] = plan.dirs_to_replace.as_slice() {
-            replace_for_unknown_node(&mut main_steps, self.unknown_node_steps(damaged));
+        if let [damaged] = plan.dirs_to_replace.as_slice() {
+            let has_only_leader_check = first_replacement_step == 1;
+            if has_only_leader_check {
+                replace_for_unknown_node(&mut main_steps, self.unknown_node_steps(damaged));
+            } else if self.join_method(damaged).works_with_rejoin_command(self.nodes) {
+                let rejoin = self.nodes.placeholder_rejoin_step(&self.display_name(damaged), None);
+                replace_for_unknown_node(&mut main_steps[first_replacement_step..], vec![rejoin]);
+            }
         }
         set_condition(&mut main_steps, IF_OTHERS_RUN);
 
         next.steps.extend(main_steps);
-        next.steps.extend(self.steps_after_failed_start(plan.dirs_to_start, &etcdctl));
         next.set_headline_if_unset([
             "check whether the other members are running".to_owned(),
             joined_with_and(&plan.action_summaries),
         ]);
+        if !may_have_leader {
+            // A member that the quorum needs cannot be replaced if it fails to start.
+            return OldCluster::MayRegainQuorum;
+        }
+
+        let only_if = format!("{IF_OTHERS_RUN}, and {START_FAILS}");
+        next.steps.extend(self.steps_after_failed_start(plan.dirs_to_start, &only_if, &etcdctl));
         OldCluster::MayBeRunning
+    }
+
+    /// Returns the steps that replace the stopped `intact` members if they fail to start. Their
+    /// files cannot show that a disk has lost its latest writes. The others must run as a quorum.
+    pub fn steps_for_members_that_stay_down(&self, intact: &IntactMembers) -> Vec<Step> {
+        let context = self.context;
+        let stopped = intact.stopped(context).into_iter();
+        let data_dirs = stopped.filter_map(|id| startable_data_dir(context, id)).collect();
+        let urls = self.roster.client_urls(&intact.running_voters(context)).concat();
+        let only_if = format!("only if {START_FAILS}");
+        self.steps_after_failed_start(data_dirs, &only_if, &EtcdctlCommands::new(self.nodes, &urls))
+    }
+
+    /// Returns the member of `data_dir` if it is a voter.
+    fn voter_of(&self, data_dir: &Facts) -> Option<MemberId> {
+        data_dir.member.filter(|id| self.membership.voters.contains(&id.0))
+    }
+
+    /// Whether the `possibly_running_voters` form a quorum together with the voters that `plan`
+    /// starts. That needs a voter that is not among the inputs, and a membership that is certain.
+    fn may_regain_quorum(
+        &self,
+        possibly_running_voters: &[MemberId],
+        plan: &RejoinPlan<'_>,
+    ) -> bool {
+        let absent_count =
+            possibly_running_voters.iter().filter(|id| !self.context.has_input_of(**id)).count();
+        let is_membership_certain = self
+            .context
+            .quorum()
+            .is_some_and(|quorum| quorum.pending.is_none() && quorum.outvoted.is_none());
+
+        let started = plan.dirs_to_start.iter().filter_map(|dir| self.voter_of(dir));
+        let voters = Vec::from_iter(possibly_running_voters.iter().copied().chain(started));
+        absent_count > self.unidentified_dir_count()
+            && is_membership_certain
+            && self.may_have_quorum(&voters)
+    }
+
+    fn unidentified_dir_count(&self) -> usize {
+        self.stopped_data_dirs().filter(|dir| dir.facts.member.is_none()).count()
     }
 
     /// Whether enough voters may be running for a quorum, which is assumed if the voters are
     /// unknown. A stopped dir without a member id is taken to belong to one of the
     /// `possibly_running_voters`.
     fn may_have_quorum(&self, possibly_running_voters: &[MemberId]) -> bool {
-        let unidentified_stopped_dirs =
-            self.stopped_data_dirs().filter(|dir| dir.facts.member.is_none()).count();
-        let running_count = possibly_running_voters.len().saturating_sub(unidentified_stopped_dirs);
+        let running_count =
+            possibly_running_voters.len().saturating_sub(self.unidentified_dir_count());
         self.are_voters_unknown() || running_count >= self.membership.majority()
     }
 
@@ -178,9 +241,9 @@ impl<'r> ClusterToRejoin<'r> {
     }
 
     /// Decides for each stopped data dir whether to start or to replace its member. A member is
-    /// started if it is current and its files need no change. A node that has rejoined already is
-    /// skipped.
-    fn plan_rejoin(&self) -> RejoinPlan<'r> {
+    /// started if it is current, has not diverged, and its files need no change. A node that has
+    /// rejoined already is skipped.
+    fn plan_rejoin(&self, diverged_dirs: &[InputIndex]) -> RejoinPlan<'r> {
         let mut plan = RejoinPlan::default();
         for input in self.stopped_data_dirs() {
             let data_dir = input.facts;
@@ -189,7 +252,10 @@ impl<'r> ClusterToRejoin<'r> {
                 is_startable(data_dir) && files_to_move_before_start(data_dir).is_empty();
             let starts_with_other_etcd_version = needs_other_etcd_version(data_dir);
 
-            if is_current && (starts_unchanged || starts_with_other_etcd_version) {
+            if is_current
+                && !diverged_dirs.contains(&input.index)
+                && (starts_unchanged || starts_with_other_etcd_version)
+            {
                 plan.action_summaries.push(format!("start {}", self.display_name(data_dir)));
                 plan.dirs_to_start.push(data_dir);
             } else if !self.has_already_rejoined(data_dir) {
@@ -200,10 +266,12 @@ impl<'r> ClusterToRejoin<'r> {
         plan
     }
 
-    /// Returns the step that asks the other members whether they have a leader.
-    fn leader_check_step(&self, etcdctl: &EtcdctlCommands) -> Step {
+    /// Returns the step that asks the other `voters` whether they have a leader.
+    fn leader_check_step(&self, voters: &[MemberId], etcdctl: &EtcdctlCommands) -> Step {
         let node_hint = if self.are_voters_unknown() {
             ". These files list no other members, so run etcdctl on another member's node"
+        } else if self.roster.client_urls(voters).is_empty() {
+            ". These files list no client URLs, so run etcdctl on another member's node"
         } else {
             ""
         };
@@ -220,10 +288,27 @@ impl<'r> ClusterToRejoin<'r> {
         self.nodes.with_short_leader_check(status, short_why)
     }
 
-    /// Returns the fallback steps that replace the members of `data_dirs` if they fail to start.
+    /// Returns the step that checks those `voters` that are not among the inputs. Without a quorum
+    /// they have no leader, so only their revision shows that they still have their data.
+    fn data_check_step(&self, voters: &[MemberId]) -> Step {
+        let absent = voters.iter().copied().filter(|id| !self.context.has_input_of(*id));
+        let absent = Vec::from_iter(absent);
+        let etcdctl = EtcdctlCommands::new(self.nodes, &self.roster.client_urls(&absent).concat());
+        let why = format!(
+            "check the revision of {}. Go on only if it is above 1, because a member that was \
+             started on an empty data dir could elect a leader that is missing writes{}",
+            self.roster.display_name_list(&absent),
+            etcdctl.password_hint()
+        );
+        step(why, etcdctl.status())
+    }
+
+    /// Returns the fallback steps that replace the members of `data_dirs`, under the condition
+    /// `only_if` that they fail to start.
     fn steps_after_failed_start(
         &self,
         mut data_dirs: Vec<&Facts>,
+        only_if: &str,
         etcdctl: &EtcdctlCommands,
     ) -> Vec<Step> {
         // A new member gets the same versions and the same log from its leader.
@@ -231,12 +316,13 @@ impl<'r> ClusterToRejoin<'r> {
         data_dirs.retain(would_replacement_help);
 
         let mut steps = self.replacement_steps(&data_dirs, etcdctl);
-        let only_if = format!(
-            "{IF_OTHERS_RUN}, and the start fails, for example with \"permanently removed\" or \
-             \"tocommit is out of range\""
-        );
-        set_condition(&mut steps, &only_if);
-        mark_as_fallback(&mut steps, "the member does not start");
+        if data_dirs.len() > 1 {
+            set_condition(&mut steps, &format!("{only_if} (skip each member that has started)"));
+            mark_as_fallback(&mut steps, "a member does not start");
+        } else {
+            set_condition(&mut steps, only_if);
+            mark_as_fallback(&mut steps, "the member does not start");
+        }
         steps
     }
 
@@ -305,8 +391,12 @@ impl<'r> ClusterToRejoin<'r> {
     }
 
     /// Returns the step that starts a stopped member on its existing `data_dir`. The short advice
-    /// prefers etcdsnap's commands.
-    fn start_step(&self, data_dir: &Facts) -> Step {
+    /// prefers etcdsnap's commands. `may_block` says that quorum may need further starts.
+    fn start_step(&self, data_dir: &Facts, may_block: bool) -> Step {
+        let outcome = match may_block {
+            true => "The command blocks until quorum is reached, so do not wait for it",
+            false => "The member will catch up with the cluster",
+        };
         let precondition = match data_dir.verdict() {
             _ if needs_other_etcd_version(data_dir) => {
                 ", using an etcd release that is compatible with its files"
@@ -315,8 +405,7 @@ impl<'r> ClusterToRejoin<'r> {
             _ => ", after you have addressed the warnings",
         };
         let why = format!(
-            "start {} on its node with its existing data dir{precondition}. The member will catch \
-             up with the cluster",
+            "start {} on its node with its existing data dir{precondition}. {outcome}",
             self.display_name(data_dir)
         );
 

@@ -264,6 +264,9 @@ impl WhenToReplace {
                  with --wal-dir, just start that member)",
                 dir.path.display()
             )),
+            Some(dir) if dir.has_only_bootstrap_entries() => {
+                Self::Always("it was started on an empty data dir".to_owned())
+            }
             Some(dir) if dir.verdict() == Some(Verdict::Healthy) => {
                 Self::Always("its data dir does not match the others".to_owned())
             }

@@ -46,7 +46,8 @@ fn members_worth_saving<'g>(context: &AdviceContext<'g>) -> Vec<&'g Facts> {
     let has_older_data =
         context.facts.iter().any(|input| !is_new_cluster(input) && !input.never_stored_data());
 
-    let mut running: Vec<&Facts> = context.facts.iter().filter(|input| input.running).collect();
+    let running = context.inputs().filter(|input| input.facts.running && !input.is_emptied_voter());
+    let mut running: Vec<&Facts> = running.map(|input| input.facts).collect();
     if has_older_data {
         running.retain(|input| !is_new_cluster(input));
     }
@@ -81,6 +82,8 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
          healthy"
     } else if context.wiped_voter_count() > 0 {
         "Keep them running while you replace each member that has lost its data"
+    } else if !context.dirs_of_members_down().is_empty() {
+        "Keep them running while you bring back each member that is down"
     } else {
         "If so, no recovery is required"
     };
@@ -98,13 +101,20 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
 
 /// Returns the step that saves a snapshot of the running member that uses `data_dir`.
 pub(super) fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
-    let name_suffix = data_dir.name().map(|name| format!("-{name}")).unwrap_or_default();
+    // Files that could not be read show no name, but each snapshot needs its own file.
+    let name_suffix = match (data_dir.name(), data_dir.path.file_name()) {
+        (Some(name), _) => format!("-{name}"),
+        (None, Some(dir_name)) if data_dir.kept_changing => format!("-{}", dir_name.display()),
+        (None, _) => String::new(),
+    };
     let output = format!("{}{name_suffix}.db", recovery_output_name(nodes.context, data_dir));
 
     let path = data_dir.path.display();
+    let url_hint = if data_dir.kept_changing { ". Fill in its client URL" } else { "" };
     let why = format!(
-        "take a snapshot of the running member that uses {path}. If its cluster has no leader, \
-         stop the member instead, because a snapshot would not contain all acknowledged writes"
+        "take a snapshot of the running member that uses {path}{url_hint}. If its cluster has no \
+         leader, stop the member instead, because a snapshot would not contain all acknowledged \
+         writes"
     );
     save_snapshot_step(nodes, &client_urls_of(data_dir), &why, Path::new(&output))
 }

@@ -9,6 +9,7 @@ use super::{
         stop_diverged_steps, verify_equal_revisions_step,
     },
     doctor_commands::doctor_command_for_all,
+    emptied_voter_steps::{check_other_voters_step, running_emptied_voters},
     etcdctl::EtcdctlCommands,
     intact_members::IntactMembers,
     new_cluster_steps::{OldCluster, add_recovery_steps},
@@ -53,6 +54,7 @@ pub(super) fn add_single_timeline_steps(
 ) {
     let context = nodes.context;
     let old_cluster = add_old_cluster_steps(nodes, decision, cluster_to_rejoin, next);
+    next.add_with_headline("check all voters together", check_other_voters_step(context));
 
     if let Some(RecoveryObstacle::AmbiguousRestore(_, restore_problem)) = decision.obstacle {
         next.add_with_headline(
@@ -127,7 +129,13 @@ fn add_old_cluster_steps(
         next.add_with_headline("find the missing WALs", find_missing_wals_step(context));
     }
 
-    cluster_to_rejoin.add_rejoin_steps(next)
+    if !running_emptied_voters(context).is_empty() {
+        let why = "check the files again after that, to see how to bring the members back";
+        next.steps.push(step(why, doctor_command_for_all(context)));
+        return OldCluster::NotContinued;
+    }
+    let diverged_dirs = divergence.map(DataDivergence::suspect_inputs).unwrap_or_default();
+    cluster_to_rejoin.add_rejoin_steps(&diverged_dirs, next)
 }
 
 /// Adds the steps that continue the cluster with its `intact` members: save and stop the diverged
@@ -157,6 +165,9 @@ fn add_intact_quorum_steps(
     let start_summaries = add_start_steps(nodes, decision, quorum, intact, &mut next.steps);
     next.set_headline_if_unset(start_summaries);
     add_replacement_and_alarm_steps(nodes, decision, quorum, intact, &mut next.steps);
+    if intact.is_majority_running(context, quorum) {
+        next.steps.extend(cluster_to_rejoin.steps_for_members_that_stay_down(intact));
+    }
 
     if let Some(divergence) = &decision.divergence
         && !diverged_members.is_empty()

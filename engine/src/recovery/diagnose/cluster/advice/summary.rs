@@ -43,13 +43,23 @@ pub(super) fn overall_verdict(
         return mildest_verdict.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
     };
 
-    if !decision.is_recovery_complete() {
+    let is_source_only_bootstrapped = context
+        .source
+        .and_then(|source| context.input_at(source))
+        .is_some_and(|source| source.standing.is_only_bootstrapped());
+    if is_source_only_bootstrapped && context.facts.iter().all(has_only_bootstrap_or_nothing) {
+        Verdict::Empty
+    } else if !decision.is_recovery_complete() {
         chosen_verdict.max(Verdict::RecoverableWithLoss)
     } else if needs_action_before_start(context, decision) {
         chosen_verdict.max(Verdict::Recoverable)
     } else {
         chosen_verdict
     }
+}
+
+fn has_only_bootstrap_or_nothing(input: &Facts) -> bool {
+    input.has_only_bootstrap_entries() || input.is_wiped()
 }
 
 /// Whether the user must act before the cluster can run, even if the chosen data is complete. The
@@ -104,7 +114,9 @@ pub(super) fn summarize_diagnosis(
     }
 
     let mut sentences = Vec::from_iter(wiped_voters_sentence(context));
+    sentences.extend(bootstrapped_voters_sentence(context));
     sentences.extend(data_sentence(context, decision));
+    sentences.extend(members_down_sentence(context));
     sentences.extend(hindrance_sentence(context, decision).map(str::to_owned));
     let is_quorum_in_question = || !is_running || lacks_majority(context);
     if let Some(quorum) = quorum_with_known_voters(context)
@@ -131,6 +143,18 @@ fn wiped_voters_sentence(context: &AdviceContext<'_>) -> Option<String> {
     })
 }
 
+fn bootstrapped_voters_sentence(context: &AdviceContext<'_>) -> Option<String> {
+    let count = context.inputs().filter(|it| it.standing.is_only_bootstrapped()).count() as u64;
+    let voters = counted(count, "voting member was", "voting members were");
+    (count > 0).then(|| format!("{voters} started on an empty data dir"))
+}
+
+/// Names the members that are down although others are running.
+fn members_down_sentence(context: &AdviceContext<'_>) -> Option<String> {
+    let dirs = context.dirs_of_members_down();
+    (!dirs.is_empty()).then(|| format!("etcd is not running on {}", context.path_list(&dirs)))
+}
+
 /// Returns the most important fact about the data: an unreadable input, running members, another
 /// obstacle to a recovery, or what the recovery achieves.
 fn data_sentence(
@@ -139,6 +163,14 @@ fn data_sentence(
 ) -> Option<String> {
     let running_count = context.facts.iter().filter(|input| input.running).count() as u64;
     let sentence = match &decision.obstacle {
+        Some(RecoveryObstacle::UnreadableInputs(inputs))
+            if context.have_all_kept_changing(inputs) =>
+        {
+            format!(
+                "the files of {} kept changing, and were not checked",
+                context.path_list(inputs)
+            )
+        }
         Some(RecoveryObstacle::UnreadableInputs(inputs)) => {
             format!("{} cannot be read", context.path_list(inputs))
         }

@@ -118,6 +118,9 @@ fn predict_start_in_cluster(
     if has_lost_entries_or_votes || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
         prediction.mark_unsafe(StartOutcome::Unknown, reason);
+    } else if member_log.is_some_and(Standing::is_only_bootstrapped) {
+        let reason = "this member may have lost writes that it had acknowledged";
+        prediction.mark_unsafe(StartOutcome::Unknown, reason);
     }
 
     Some(prediction)

@@ -81,7 +81,8 @@ impl Examined {
         }
 
         let log = opened.raft_files()?.log();
-        if log.entries.is_empty() {
+        // All releases write the same bootstrap entries.
+        if log.entries.is_empty() || self.facts.has_only_bootstrap_entries() {
             return None;
         }
 
@@ -218,7 +219,10 @@ impl InputExaminer<'_> {
             modified: member_files.and_then(last_modified_seconds),
             ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
-        if let Some(files) = files_to_move(opened, &facts) {
+        // etcd only starts on such a backup with `--force-new-cluster`.
+        if !make_owner_of_etcdutl_backup_only_voter(&mut facts)
+            && let Some(files) = files_to_move(opened, &facts)
+        {
             facts.mark_startable(files);
         }
 
@@ -371,6 +375,20 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
     if has_lost_delta_snapshots {
         worsen_verdict(diagnosis, Verdict::RecoverableWithLoss);
     }
+}
+
+/// If the data dir is the output of `etcdutl backup`, replaces its placeholder member by the owner
+/// of the WAL, which would otherwise seem to be removed. Returns whether it is.
+fn make_owner_of_etcdutl_backup_only_voter(facts: &mut Facts) -> bool {
+    let (Some(owner), Some(log), Some(state)) = (facts.member, &mut facts.log, &facts.state) else {
+        return false;
+    };
+    let is_only_voter = |member: &Member| log.conf.voters == [member.id.0];
+    let is_backup = state.members.iter().any(|it| it.is_backup_placeholder() && is_only_voter(it));
+    if is_backup {
+        (log.conf.voters, log.last_membership_change) = (vec![owner.0], None);
+    }
+    is_backup
 }
 
 /// Returns the files to move away before etcd starts on this input, or `None` if no server can

@@ -92,6 +92,8 @@ pub struct Facts {
     pub is_of_other_cluster: bool,
     /// Whether a server is using the files.
     pub running: bool,
+    /// Whether it could not be read because its files changed during every attempt.
+    pub kept_changing: bool,
     /// Time of the last write to one of its files, in seconds since 1970.
     pub modified: Option<u64>,
 }
@@ -115,6 +117,7 @@ impl Facts {
             files_to_move_before_start: None,
             is_of_other_cluster: false,
             running: false,
+            kept_changing: false,
             modified: None,
         }
     }
@@ -228,9 +231,22 @@ impl Facts {
                 && log.proposers.is_empty()
                 && log.recorded_votes().all(|vote| vote.term <= BOOTSTRAP_TERM)
         };
-        let has_stored_keys = self.state.as_ref().is_some_and(StateFacts::has_stored_keys);
+        !self.has_stored_keys() && self.log.as_ref().is_some_and(never_had_leader)
+    }
 
-        !has_stored_keys && self.log.as_ref().is_some_and(never_had_leader)
+    /// Whether the WAL ends with the entries that etcd writes when it bootstraps a member on an
+    /// empty data dir. Its term can be higher, because it may have voted since then.
+    pub(crate) fn has_only_bootstrap_entries(&self) -> bool {
+        let ends_with_bootstrap = |log: &LogFacts| {
+            log.has_all_records
+                && log.restored.is_none()
+                && log.last_entry_in_wal_or_db().term == BOOTSTRAP_TERM
+        };
+        !self.has_stored_keys() && self.wal_facts().is_some_and(ends_with_bootstrap)
+    }
+
+    pub(crate) fn has_stored_keys(&self) -> bool {
+        self.state.as_ref().is_some_and(StateFacts::has_stored_keys)
     }
 
     /// Returns the facts about this input's db if its data can be recovered without salvage. `None`

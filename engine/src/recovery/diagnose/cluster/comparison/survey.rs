@@ -10,7 +10,8 @@ use super::{
     kinship::find_kinship,
     quorum::assess_quorum,
     unreliable_dirs::{
-        distrust_rolled_back_leaders, distrust_rolled_back_voters, mark_unreliable_dirs,
+        distrust_bootstrapped_voters, distrust_rolled_back_leaders, distrust_rolled_back_voters,
+        mark_unreliable_dirs,
     },
 };
 use crate::{
@@ -60,6 +61,9 @@ pub enum DistrustReason {
     /// Its log lacks votes or terms that the member wrote: the dir is an older copy, or a server
     /// was started with an empty one.
     Forgetful,
+    /// Its log has only the bootstrap entries, so it may have been started on an empty data dir
+    /// after it had acknowledged writes.
+    OnlyBootstrapped,
 }
 
 /// The role of a member according to the most up-to-date log.
@@ -101,6 +105,10 @@ impl Standing {
 
     pub(crate) fn has_newer_copy(&self) -> bool {
         matches!(self.discount, Some(DistrustReason::Older(_)))
+    }
+
+    pub(crate) fn is_only_bootstrapped(&self) -> bool {
+        self.discount == Some(DistrustReason::OnlyBootstrapped)
     }
 
     /// Whether the dir is shown to lack entries, votes or terms that its member once wrote.
@@ -239,6 +247,7 @@ impl Survey {
         {
             let standings = &mut survey.standings;
             assign_roles(facts, standings, &newest_log.conf);
+            distrust_bootstrapped_voters(facts, standings, &newest_log.conf);
             distrust_rolled_back_leaders(facts, standings, &newest_log.conf);
             distrust_rolled_back_voters(facts, standings, survey.floor, newest_log);
             survey.quorum = Some(assess_quorum(facts, standings, newest_input, newest_log));

@@ -148,6 +148,47 @@ fn has_caught_up_with_quorum(facts: &[Facts], member: MemberId, member_wal: &Log
     others_form_quorum && has_caught_up
 }
 
+/// Marks the voters that have only their bootstrap entries. etcd writes the same entries, with the
+/// same member id, when a member that has lost its disk starts with its original settings. That
+/// member then votes for any log.
+pub(super) fn distrust_bootstrapped_voters(
+    facts: &[Facts],
+    standings: &mut [Standing],
+    conf: &Conf,
+) {
+    for (dir, standing) in facts.iter().zip(standings) {
+        if let Some(member) = dir.member
+            && standing.counts()
+            && dir.has_only_bootstrap_entries()
+            && may_have_acknowledged_writes(facts, conf, member)
+        {
+            standing.distrust_wal(DistrustReason::OnlyBootstrapped);
+        }
+    }
+}
+
+/// Whether `member` may have helped to commit a write that another voter has. Only the data of all
+/// voters can rule that out: no key was ever written, or the member has never published its client
+/// URLs, which it does as soon as it knows a leader.
+fn may_have_acknowledged_writes(facts: &[Facts], conf: &Conf, member: MemberId) -> bool {
+    if conf.voters.len() <= 1 {
+        return false;
+    }
+
+    let is_data_known = |voter: MemberId| {
+        let mut dirs = facts.iter().filter(|dir| dir.member == Some(voter));
+        dirs.any(|dir| dir.is_wal_intact() && dir.has_usable_db())
+    };
+    let has_published_urls = facts
+        .iter()
+        .flat_map(|input| &input.state)
+        .flat_map(|state| &state.members)
+        .any(|listed| listed.id == member && !listed.client_urls.is_empty());
+
+    !conf.voter_ids().all(is_data_known)
+        || (has_published_urls && facts.iter().any(Facts::has_stored_keys))
+}
+
 /// Marks the data dir of a leader that lacks an entry of its own term which another log knows to be
 /// committed. A leader sends a commit index only after it has written the entries up to there.
 pub(super) fn distrust_rolled_back_leaders(

@@ -138,6 +138,71 @@ fn members_that_lack_what_was_committed_are_not_started() {
 }
 
 #[test]
+fn each_voter_and_learner_that_is_down_is_started() {
+    let mut inputs = members_with_one_key(&[1, 2, 3, 4, 5, 6]);
+    for (id, input) in (1..).zip(&mut inputs) {
+        wal_of(input).conf = Conf { voters: vec![1, 2, 3, 4, 5], learners: vec![6] };
+        db_of(input).members = (1..=6).map(|id| member_record(id, "http")).collect();
+        input.running = id <= 3;
+    }
+
+    let answer = diagnose(&inputs);
+
+    assert_eq!(answer.down.len(), 3);
+    for (id, path) in (4..).zip(&answer.down) {
+        assert!(path.ends_with(&format!("n{id}")) && answer.summary.contains(path), "{path}");
+        let step_with = |words: String| answer.next.iter().find(|it| it.why.contains(&words));
+        assert_eq!(step_with(format!("start n{id} ")).unwrap().only_if, None);
+        let removal = step_with(format!("remove n{id} ")).unwrap();
+        assert_eq!(removal.fallback_if, Some("a member does not start"));
+    }
+}
+
+/// A member of a three-member cluster that etcd has bootstrapped, and that never had a leader.
+fn bootstrapped(id: u64) -> Facts {
+    let mut input = member(id, &[1, 1, 1], 3);
+    wal_of(&mut input).has_all_records = true;
+    db_of(&mut input).revision = 1;
+    db_of(&mut input).members.iter_mut().for_each(|it| it.client_urls.clear());
+    input
+}
+
+fn intact_voters(inputs: &[Facts]) -> Vec<u64> {
+    Survey::new(inputs).quorum().unwrap().intact.iter().map(|id| id.0).collect()
+}
+
+#[test]
+fn a_bootstrapped_voter_does_not_count_if_it_may_have_lost_writes() {
+    // These WALs do not show who has proposed their entries, as after a purge.
+    let with_data = |id| member(id, &[1, 1, 1, 2, 2], 5);
+    assert_eq!(intact_voters(&[with_data(1), bootstrapped(2)]), [1]);
+    assert_eq!(intact_voters(&[with_data(1), bootstrapped(2), with_data(3)]), [1, 3]);
+    assert_eq!(intact_voters(&[bootstrapped(1), bootstrapped(2)]), [0; 0]);
+
+    // Without pre-vote, it raises its term while it waits.
+    let mut candidate = bootstrapped(2);
+    (wal_of(&mut candidate).term, wal_of(&mut candidate).votes) = (3, vec![(2, 2), (3, 2)]);
+    assert_eq!(intact_voters(&[with_data(1), candidate]), [1]);
+}
+
+#[test]
+fn a_bootstrapped_voter_counts_if_it_cannot_have_lost_writes() {
+    assert_eq!(intact_voters(&[1, 2, 3].map(bootstrapped)), [1, 2, 3]);
+
+    let mut only_voter = bootstrapped(1);
+    wal_of(&mut only_voter).conf.voters = vec![1];
+    assert_eq!(intact_voters(&[only_voter]), [1]);
+
+    let never_reached_by_n2 = |id| {
+        let mut input = member(id, &[1, 1, 1, 2, 2], 5);
+        db_of(&mut input).members[1].client_urls.clear();
+        input
+    };
+    let inputs = [never_reached_by_n2(1), bootstrapped(2), never_reached_by_n2(3)];
+    assert_eq!(intact_voters(&inputs), [1, 2, 3]);
+}
+
+#[test]
 fn tls_needs_files_that_only_the_operator_knows() {
     let mut inputs = members_with_one_key(&[1, 2]);
     for input in &mut inputs {

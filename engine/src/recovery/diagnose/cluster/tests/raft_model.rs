@@ -453,6 +453,7 @@ pub(super) fn intact_member_facts(id: u64, log: LogFacts, applied: u64) -> Facts
         files_to_move_before_start: Some(Vec::new()),
         is_of_other_cluster: false,
         running: false,
+        kept_changing: false,
         modified: None,
     }
 }
