@@ -83,7 +83,9 @@ fn leaks(dir: &Path, words: &str) -> Result<Vec<PathBuf>> {
             };
             let name =
                 fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file)))?;
-            if name.starts_with(dir) && !name.ends_with("plain.db") {
+            // A restore reads the data dirs beside its output, to find earlier restores.
+            let is_original = name.ends_with("plain.db") || name.starts_with(dir.join("data"));
+            if name.starts_with(dir) && !is_original {
                 open.insert(file.metadata()?.ino(), (name, file));
             }
         }
