@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
     internal::receive::{Reading, Sender},
@@ -320,6 +320,11 @@ impl Client {
             .await
             .map_err(|status| snapshot_error(&status))?;
         while let Some(part) = next {
+            // etcd sends empty parts without end if it cannot read its db.
+            ensure!(
+                !part.blob.is_empty(),
+                "the member cannot read its own db, which may have been deleted or replaced. Do not stop it, and run `etcdsnap doctor` on its node"
+            );
             on_part(&part.blob)?;
             next = with_time_limit(SLOW_ANSWER_TIMEOUT, parts.message())
                 .await

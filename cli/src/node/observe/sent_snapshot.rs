@@ -39,7 +39,7 @@ pub(super) fn add_faults(host: &Host<'_>, observation: &mut Observation, cluster
             && status.sends_snapshot_by_path()
             && status.permission_error.is_none()
         {
-            // An error of this node or of the connection says nothing about the member's db.
+            // An error of this node says nothing about the member's db.
             peer.snapshot_fault = find_fault(host, &status).ok().flatten();
         }
     }
@@ -58,11 +58,19 @@ fn find_fault(host: &Host<'_>, member: &MemberStatus) -> Result<Option<String>> 
     let Ok(sender) = host.member(slice::from_ref(&member.url), ServerKind::Named) else {
         return Ok(None);
     };
-    sender.remote.snapshot(|part| {
+    let mut has_failed_here = false;
+    let received = sender.remote.snapshot(|part| {
+        has_failed_here = true;
         host.context.ui.go_on()?;
-        Ok(file.write_all(part)?)
-    })?;
-    describe_fault(host, &file, member.revision)
+        file.write_all(part)?;
+        has_failed_here = false;
+        Ok(())
+    });
+    match received {
+        Ok(()) => describe_fault(host, &file, member.revision),
+        Err(error) if has_failed_here => Err(error),
+        Err(_) => Ok(Some("its snapshot breaks off".to_owned())),
+    }
 }
 
 /// Looks only for what another file in the place of the db causes. Damaged records are the same on
