@@ -93,7 +93,7 @@ fn a_compressed_stream_is_judged_by_its_content() {
     sh(dir, "tar cf b.tar backup.db");
     let start = |name: &str| fs::read(dir.join(name)).unwrap();
     // Each further frame stands for a MiB, so the stream expands to many gigabytes.
-    let frame = zstd::encode_all(&b"y\n".repeat(MIB / 2)[..], 1).unwrap();
+    let frame = zstd::encode_all(&b"no data\n".repeat(MIB / 8)[..], 1).unwrap();
     let rest = frame.repeat(LONG / frame.len());
     for (start, words) in [
         (Vec::new(), "That part is a text file"),
@@ -141,7 +141,7 @@ fn a_long_file_of_keys_or_notes_is_refused() {
         ("status backup.db --identity long", "limit of 16 MiB"),
         ("convert backup.db b.age --encrypt long", "limit of 16 MiB"),
         ("bench --compare long long", "limit of 16 MiB"),
-        ("verify all --state long", "limit of 64 MiB"),
+        ("list all --state long", "limit of 64 MiB"),
     ] {
         assert!(shown(dir, line, 2).contains(words), "{line}");
     }
