@@ -37,6 +37,8 @@ pub enum PeerPort {
     /// The machine answers a ping, but connections to the port get no answer.
     Filtered,
     Refused,
+    /// The port accepts no connection, although the client port on the same machine does.
+    ClosedWhileRunning,
     /// The port accepts connections, but gives no answer, as while etcd loads its db.
     Open,
     /// The server expects TLS although the URL has `http`, or the reverse.

@@ -667,16 +667,6 @@ impl Peer {
         self.is_listening || !self.reply.is_port_closed()
     }
 
-    /// Returns whether its client port accepts connections on the host of its peer URL. A port on
-    /// another host may be that of a load balancer.
-    pub fn has_open_client_port(&self) -> bool {
-        !self.reply.is_port_closed() && self.has_client_url_on_peer_host()
-    }
-
-    pub fn has_client_url_on_peer_host(&self) -> bool {
-        self.peer_urls.iter().any(|url| host_of(url) == host_of(&self.client_url))
-    }
-
     /// Returns why the peer could not be queried, although it runs.
     pub fn query_error(&self) -> Option<String> {
         if let Some(tls_error) = self.reply.certificate_error() {

@@ -222,14 +222,23 @@ fn probe_peer_port(host: &Host<'_>, peer: &mut Peer) {
         peer.peer_port = host.dialer.peer_port(&peer.peer_urls);
     }
 
-    // etcd opens its peer port first and closes it last. One that has exited since the first probe
-    // must not look like one behind a firewall.
-    let has_exited = !peer.peer_port.is_usable()
-        && peer.has_open_client_port()
-        && !host.dialer.is_listening(&peer.client_url);
-    if has_exited {
-        (peer.reply, peer.is_listening) = (Reply::default(), false);
+    // etcd opens its peer port first and closes it last. So if its client port is open before and
+    // after this probe, it has not just exited.
+    let is_closed =
+        matches!(peer.peer_port, PeerPort::Refused | PeerPort::Silent | PeerPort::Filtered);
+    if is_closed
+        && !peer.reply.is_port_closed()
+        && client_url_on_peer_host(peer).is_some_and(|url| host.dialer.is_listening(&url))
+    {
+        peer.peer_port = PeerPort::ClosedWhileRunning;
     }
+}
+
+/// Returns the client URL of `peer` with the host of its peer URL. Its own host may be a load
+/// balancer, which accepts connections for a stopped member too.
+fn client_url_on_peer_host(peer: &Peer) -> Option<String> {
+    let (client_host, peer_host) = (host_of(&peer.client_url)?, host_of(peer.peer_urls.first()?)?);
+    Some(peer.client_url.replacen(&format!("//{client_host}:"), &format!("//{peer_host}:"), 1))
 }
 
 /// Returns whether `url` leads to this machine, where this node's own etcd may listen.

@@ -10,7 +10,7 @@ use super::{
     adviser::NodeAdviser,
     facts::{UNKNOWN_VOTER_COUNT, is_quorum, join_with_commas},
 };
-use crate::node::observation::{MemberStatus, Peer, PeerDiscovery, PolledMember};
+use crate::node::observation::{MemberStatus, Peer, PeerDiscovery, PolledMember, host_of};
 
 const COMPARE_SNAPSHOTS_TASK: &str = "save a snapshot of each node with `etcdsnap save`, and compare them with `etcdsnap diff`. Run `etcdsnap node stop` on every \
     node, `etcdsnap recover --apply --others-stopped` on the node whose data you keep, and `etcdsnap node rejoin` on the others";
@@ -237,8 +237,9 @@ fn is_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
         peer.discovered_via,
         PeerDiscovery::LocalVoterList | PeerDiscovery::PeerMemberList
     );
-    let may_be_load_balancer =
-        !peer.has_client_url_on_peer_host() && !local.is_single_member_cluster();
+    let is_on_peer_host =
+        peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.client_url));
+    let may_be_load_balancer = !is_on_peer_host && !local.is_single_member_cluster();
     is_from_member_list && !may_be_load_balancer
 }
 

@@ -27,9 +27,7 @@ impl Peer {
                 format!("the host name in {url}, the peer URL of {name}, does not resolve"),
                 "correct the DNS or /etc/hosts on every node",
             ),
-            PeerPort::Refused | PeerPort::Silent | PeerPort::Filtered
-                if self.has_open_client_port() =>
-            {
+            PeerPort::ClosedWhileRunning => {
                 (format!("{name} is running, but accepts no connection at {url}"), CHECK_FIREWALLS)
             }
             PeerPort::Filtered => (
@@ -54,8 +52,7 @@ impl Peer {
                 return None;
             }
         };
-        let may_be_lost_machine = matches!(self.peer_port, PeerPort::Unresolved | PeerPort::Silent)
-            && !self.has_open_client_port();
+        let may_be_lost_machine = matches!(self.peer_port, PeerPort::Unresolved | PeerPort::Silent);
         Some(NetworkFault { cause, task, may_be_lost_machine })
     }
 }
@@ -66,7 +63,7 @@ impl Observation {
     pub(super) fn network_fault(&self) -> Option<NetworkFault> {
         let voters = self.peers.iter().filter(|peer| self.has_in_member_list(peer));
         voters
-            .filter(|peer| peer.peer_port != PeerPort::Silent || peer.has_open_client_port())
+            .filter(|peer| peer.peer_port != PeerPort::Silent)
             .filter_map(Peer::network_fault)
             .min_by_key(|fault| fault.may_be_lost_machine)
     }
