@@ -283,14 +283,14 @@ fn ensure_dir(path: &Path, mode: u32, owner: Option<Owner>) -> Result<()> {
 }
 
 /// Lists the segments in a WAL dir, including those that etcd has renamed to `.broken`.
-fn segments(wal_dir: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn segments(wal_dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = entries(wal_dir)?;
     files.retain(|file| file.extension().is_some_and(|end| end == "wal" || end == "broken"));
     Ok(files)
 }
 
 /// Lists a directory in sorted order. A missing directory counts as empty.
-fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
     if !exists(directory)? {
         return Ok(Vec::new());
     }

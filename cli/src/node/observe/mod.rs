@@ -1,5 +1,6 @@
 //! Collects an [`Observation`]. This module changes nothing on the node, and decides nothing.
 
+mod busy_files;
 mod callers;
 mod comparison;
 pub(super) mod control_plane;

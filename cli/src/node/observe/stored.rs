@@ -14,11 +14,11 @@ use etcdsnap_engine::{
     jobs::{
         PlainWords, Words,
         doctor::{Answer, Options, doctor_with},
-        verify,
     },
     time::Time,
 };
 
+use super::busy_files;
 use crate::{
     exit::engine_sentence,
     node::{
@@ -40,7 +40,7 @@ pub enum Unchecked {
     NoFiles,
     /// etcd changed the files during every attempt to read them.
     Changing,
-    /// Only `verify` fitted between two writes of etcd. These are its findings.
+    /// etcd kept changing the files, so only a copy was verified. This is its damage.
     OnlyVerified(Vec<Finding>),
     /// The error, with its advice.
     Failed(String),
@@ -61,8 +61,8 @@ impl std::fmt::Display for Unchecked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Changing => write!(f, "not checked, because {}", self.reason()),
-            Self::OnlyVerified(findings) if has_damage(findings) => f.write_str("damaged"),
-            Self::OnlyVerified(_) => f.write_str("healthy"),
+            Self::OnlyVerified(damage) if damage.is_empty() => f.write_str("healthy"),
+            Self::OnlyVerified(_) => f.write_str("damaged"),
             Self::NoFiles | Self::Failed(_) => f.write_str(self.reason()),
         }
     }
@@ -84,7 +84,8 @@ impl Diagnosis {
                 Error::is_due_to_changed_files,
             ) {
                 Err(_) if !data.has_db && !data.has_log => Err(Unchecked::NoFiles),
-                Err(error) if error.is_due_to_changed_files() => Err(verify_only(host, &paths[0])),
+                Err(error) if error.is_due_to_changed_files() => Err(busy_files::find_damage(host)
+                    .map_or(Unchecked::Changing, Unchecked::OnlyVerified)),
                 answer => answer.map_err(|error| Unchecked::Failed(engine_sentence(&error))),
             },
         ))
@@ -131,7 +132,7 @@ impl Diagnosis {
         let member = answer.and_then(|it| it.members.first());
         Probed::Known(FileDiagnosis {
             damage: damage.map(|it| it.without_loss().message),
-            is_content_intact: !has_damage(self.findings()),
+            is_content_intact: self.findings().all(|it| it.severity != Severity::Damage),
             is_recoverable_without_backup: answer
                 .and_then(|it| it.recovery.as_ref())
                 .is_some_and(|it| it.is_complete_and_intact()),
@@ -139,23 +140,6 @@ impl Diagnosis {
             keys: member.and_then(|it| it.keys),
         })
     }
-}
-
-/// Checks the files at `path` without planning a recovery. That takes a fraction of the time if they
-/// are damaged, so it can succeed between two writes where the whole diagnosis cannot.
-fn verify_only(host: &Host<'_>, path: &Path) -> Unchecked {
-    let mut options = verify::Options::default();
-    options.reading = host.reading.clone();
-    let verify = || verify::verify(path, &options, &host.context.ui);
-    match retry(verify, Error::is_due_to_changed_files) {
-        Ok(verified) => Unchecked::OnlyVerified(verified.answer.findings),
-        Err(error) if error.is_due_to_changed_files() => Unchecked::Changing,
-        Err(error) => Unchecked::Failed(engine_sentence(&error)),
-    }
-}
-
-fn has_damage<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> bool {
-    findings.into_iter().any(|finding| finding.severity == Severity::Damage)
 }
 
 /// Adds what an unfinished swap has left, the old dirs, and the facts about the request's inputs.
