@@ -22,7 +22,12 @@ use crate::{
     input::member::{Opened, Options, ReceivedDb, Stray},
     input::replay::membership,
     keyspace::mvcc::Error,
-    keyspace::schema::{MetaRecords, Store, members::Member, meta::Version, redacted},
+    keyspace::schema::{
+        MetaRecords, Store,
+        members::{Member, members},
+        meta::Version,
+        redacted,
+    },
     keyspace::snapshot::{Verification, verify},
     recovery::diagnose::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
@@ -220,7 +225,7 @@ impl InputExaminer<'_> {
             ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
         // etcd only starts on such a backup with `--force-new-cluster`.
-        if !make_owner_of_etcdutl_backup_only_voter(&mut facts)
+        if !make_owner_of_etcdutl_backup_only_voter(&mut facts, usable_store)
             && let Some(files) = files_to_move(opened, &facts)
         {
             facts.mark_startable(files);
@@ -379,12 +384,13 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 
 /// If the data dir is the output of `etcdutl backup`, replaces its placeholder member by the owner
 /// of the WAL, which would otherwise seem to be removed. Returns whether it is.
-fn make_owner_of_etcdutl_backup_only_voter(facts: &mut Facts) -> bool {
-    let (Some(owner), Some(log), Some(state)) = (facts.member, &mut facts.log, &facts.state) else {
+fn make_owner_of_etcdutl_backup_only_voter(facts: &mut Facts, store: Option<&Store<'_>>) -> bool {
+    let (Some(owner), Some(log), Some(store)) = (facts.member, &mut facts.log, store) else {
         return false;
     };
-    let is_only_voter = |member: &Member| log.conf.voters == [member.id.0];
-    let is_backup = state.members.iter().any(|it| it.is_backup_placeholder() && is_only_voter(it));
+    // Only the db lists the placeholder, because the backup blanks the WAL's membership changes.
+    let is_only_voter = |it: &Member| it.is_backup_placeholder() && log.conf.voters == [it.id.0];
+    let is_backup = members(store).is_ok_and(|listed| listed.records.iter().any(is_only_voter));
     if is_backup {
         (log.conf.voters, log.last_membership_change) = (vec![owner.0], None);
     }
