@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::time::Time;
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::ward::{Node, Ward, eventually};
@@ -104,7 +105,9 @@ fn empty_voter(dir: &Path) -> Result<()> {
     ward.nodes[1].stop()?;
     ward.write("later")?;
     ward.nodes[0].stop()?;
-    ward.nodes[2].stop()?;
+    // The third member must not send its data to the empty one.
+    let third = ward.nodes[2].server.take().context("it does not run")?;
+    third.signal(Signal::STOP)?;
     fs::remove_dir_all(&ward.nodes[0].spec.data_dir)?;
     ward.nodes[0].start()?;
     eventually(|| {
@@ -113,7 +116,8 @@ fn empty_voter(dir: &Path) -> Result<()> {
         Ok(())
     })?;
     ward.nodes[0].server.take().context("it does not run")?.sigkill()?;
-    ward.nodes[2].start()?;
+    third.signal(Signal::CONT)?;
+    ward.nodes[2].server = Some(third);
     eventually(|| ward.nodes[2].gateway().call("maintenance/status", &json!({})))?;
 
     ward.follow(&format!("etcdsnap doctor DATA-DIR {}", ward.nodes[1].spec.data_dir.display()))?;

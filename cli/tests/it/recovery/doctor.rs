@@ -592,8 +592,11 @@ fn a_member_that_differs_from_its_own_log_is_wrong() {
     let (exit, found) = of_case("changed-value-of-one-of-two", &["n1", "n2"]);
     let from = found["recoverFrom"].as_str().unwrap();
     assert!(exit == Some(1) && from.ends_with("n1"), "{found}");
-    let saves = found["next"][0]["command"].as_str().unwrap().starts_with("etcdsnap recover ");
-    assert!(saves, "n1 alone cannot start: {found}");
+    let first = &crate::recovery::health::first_if_down(&found)["command"];
+    assert!(
+        first.as_str().unwrap().starts_with("etcdsnap recover "),
+        "n1 alone cannot start: {found}"
+    );
 }
 
 /// No command writes into an input.

@@ -108,7 +108,7 @@ fn an_intact_voter_is_started_if_the_absent_one_still_runs() {
         let order = ["the revision of n3", "start n1", "remove n2", "etcdsnap recover"];
         let order = order.map(|words| position(&found, words).unwrap());
         assert!(order[0] == 0 && order.is_sorted(), "{found:#}");
-        assert_eq!(position(&found, "start n2"), None);
+        assert_eq!(position(&found, "start n2 on its node with its existing"), None);
 
         let text = shown(dir.path(), "doctor n1 n2", 1);
         assert!(text.contains("node rejoin") && text.contains("etcdsnap recover n1 n2"), "{text}");

@@ -296,7 +296,8 @@ impl<'r> ClusterToRejoin<'r> {
         let etcdctl = EtcdctlCommands::new(self.nodes, &self.roster.client_urls(&absent).concat());
         let why = format!(
             "check the revision of {}. Go on only if it is above 1, because a member that was \
-             started on an empty data dir could elect a leader that is missing writes{}",
+             started on an empty data dir could elect a leader that is missing writes. If there is \
+             no answer, pass that member's data dir to `doctor` too{}",
             self.roster.display_name_list(&absent),
             etcdctl.password_hint()
         );
