@@ -100,6 +100,15 @@ fn a_running_empty_voter_is_stopped_before_any_start() {
     assert_eq!((position(&found, "stop n2"), position(&found, "start n1")), (Some(0), None));
 }
 
+/// n2 was started empty and elected n1, whose later term would override the writes of n3.
+#[test]
+fn a_voter_is_not_started_after_a_wrong_election() {
+    let dir = case("started-empty-elected");
+    let found = said(dir.path(), "doctor n1 n2", 1);
+    assert_eq!(position(&found, "systemctl start"), None, "{found:#}");
+    assert_eq!(position(&found, "etcdsnap recover"), Some(0));
+}
+
 #[test]
 fn an_intact_voter_is_started_if_the_absent_one_still_runs() {
     for name in ["changed-value-of-one-of-two", "started-empty"] {

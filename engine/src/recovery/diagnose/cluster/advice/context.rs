@@ -78,6 +78,18 @@ impl ComparedInput<'_> {
             || (self.is_outdated_copy() && self.facts.has_only_bootstrap_entries())
     }
 
+    /// Whether this member may have helped to elect a leader after it had lost entries or votes.
+    pub fn may_have_voted_after_loss(&self) -> bool {
+        if self.is_emptied_voter() {
+            let mut votes = self.facts.log.iter().flat_map(|log| &log.votes);
+            votes.any(|&(_, candidate)| {
+                candidate != 0 && Some(MemberId(candidate)) != self.facts.member
+            })
+        } else {
+            self.is_outdated_copy()
+        }
+    }
+
     pub fn counts_toward_quorum(&self) -> bool {
         self.standing.counts()
     }

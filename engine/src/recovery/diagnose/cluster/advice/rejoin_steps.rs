@@ -201,13 +201,15 @@ impl<'r> ClusterToRejoin<'r> {
 
     /// Whether the `possibly_running_voters` form a quorum together with the voters that `plan`
     /// starts. That needs a voter that is not among the inputs, and a membership that is certain.
+    /// After a wrong election, a started voter could overwrite the writes of the absent one.
     fn may_regain_quorum(
         &self,
         possibly_running_voters: &[MemberId],
         plan: &RejoinPlan<'_>,
     ) -> bool {
-        let absent_count =
-            possibly_running_voters.iter().filter(|id| !self.context.has_input_of(**id)).count();
+        // A voter without client URLs has never started, as far as the files show.
+        let absent = possibly_running_voters.iter().filter(|id| !self.context.has_input_of(**id));
+        let absent_count = self.roster.client_urls(&Vec::from_iter(absent.copied())).len();
         let is_membership_certain = self
             .context
             .quorum()
@@ -217,6 +219,7 @@ impl<'r> ClusterToRejoin<'r> {
         let voters = Vec::from_iter(possibly_running_voters.iter().copied().chain(started));
         absent_count > self.unidentified_dir_count()
             && is_membership_certain
+            && !self.context.inputs().any(|input| input.may_have_voted_after_loss())
             && self.may_have_quorum(&voters)
     }
 
