@@ -56,8 +56,8 @@ impl Backups {
         let [older, newer, outputs] =
             ["older.db", "snapshot.db", "outputs/"].map(|name| dir.path().join(name));
         let mut options = save::Options::default();
-        // `save` takes a smaller drop for the lag of a member.
-        options.reading.moment = Some(Moment::Revision(revision(&newer) / 2 - 10));
+        // If the runs did not overlap, `save` would take this drop for the lag of a member.
+        options.reading.moment = Some(Moment::Revision(revision(&newer) - 20));
         save::save(&newer, &older, &options, &Silent).unwrap();
         fs::create_dir(&outputs).unwrap();
         Self { _dir: dir, older, newer, outputs }

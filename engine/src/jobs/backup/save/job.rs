@@ -10,7 +10,7 @@ use crate::{
         ids::{ClusterId, MemberId},
         large_file::ReadBack,
         progress::{Progress, Step},
-        staging::{Filesystem, IoError, Stage},
+        staging::{FileStamp, Filesystem, IoError, Stage},
     },
     error::Error,
     input::{
@@ -33,6 +33,8 @@ pub(crate) struct SaveJob<'o> {
     pub zstd_level: Option<i32>,
     /// The filesystem of an output file, with the free space that it had before the job.
     pub output_filesystem: Option<Filesystem>,
+    /// The file that had the output's name before the job.
+    pub file_at_start: Option<FileStamp>,
     /// Whether the output is a directory, in which the snapshot must still get a name.
     pub is_output_dir: bool,
     /// Why the snapshot may be a bad backup. Its generated name says so.
@@ -112,6 +114,7 @@ impl<'o> SaveJob<'o> {
 
         Ok(Self {
             output_filesystem: destination.filesystem(),
+            file_at_start: destination.output.file.as_deref().and_then(FileStamp::of),
             destination,
             zstd_level,
             is_output_dir: false,
@@ -159,6 +162,7 @@ impl<'o> SaveJob<'o> {
         member: Option<MemberId>,
     ) -> Replacement<'r> {
         let mut replacement = Replacement::of(input, member, &self.options.reading);
+        replacement.file_at_start = self.file_at_start;
         replacement.recipients = self.options.packing.recipients.as_ref();
         #[cfg(feature = "kube")]
         {

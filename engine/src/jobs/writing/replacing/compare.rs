@@ -92,6 +92,8 @@ pub(crate) struct Replacement<'r> {
     /// Who can decrypt it, or `None` if it is not encrypted. Their passphrase may open the old
     /// file.
     pub recipients: Option<&'r Recipients>,
+    /// The file that had the output's name when the job began. Lag excuses no drop from any other.
+    pub file_at_start: Option<FileStamp>,
     input: Option<&'r Input>,
     reading: &'r member::Options,
     /// How the old file is kept, for the versions of that file and its bundle that were examined.
@@ -112,6 +114,7 @@ impl<'r> Replacement<'r> {
             bumped_revision: None,
             has_bundle: false,
             recipients: None,
+            file_at_start: None,
             input: None,
             reading,
             decision: None,
@@ -251,7 +254,7 @@ impl<'r> Replacement<'r> {
         }
 
         let worse_data = match &old {
-            Some(old) => self.why_worse(new, old).map_err(refusal)?,
+            Some(old) => self.why_worse(new, old, file).map_err(refusal)?,
             None => Some((
                 KeepReason::UnknownRevision,
                 "the revision of the existing file cannot be read, so it may be a better backup"
@@ -300,6 +303,7 @@ impl<'r> Replacement<'r> {
         &self,
         new: &Standing,
         old: &Standing,
+        old_file: &Path,
     ) -> Result<Option<(KeepReason, String)>, String> {
         if old.has(Flaw::Redacted) {
             return Ok(None);
@@ -321,6 +325,12 @@ impl<'r> Replacement<'r> {
             LowerRevision::Chosen => Some((
                 KeepReason::EarlierRevision,
                 format!("revision {to} is earlier than revision {from} of the existing file"),
+            )),
+            LowerRevision::MayBeLag if FileStamp::of(old_file) != self.file_at_start => Some((
+                KeepReason::RevisionDropped,
+                format!(
+                    "a backup of revision {from} took this name while the earlier revision {to} was being saved"
+                ),
             )),
             LowerRevision::MayBeLag if is_explained_by_lag(old, new) => None,
             LowerRevision::MayBeLag | LowerRevision::Unexpected => Some((
