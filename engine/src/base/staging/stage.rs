@@ -196,10 +196,15 @@ impl Stage {
     /// whatever had the name at the start.
     pub(crate) fn commit_over(self, examined: Option<FileStamp>) -> Result<(), TargetError> {
         let stage = self.finish()?;
-        match FileStamp::of(&stage.target) {
-            None => Ok(stage.rename(rename_no_replace)?),
-            found if found == examined => Ok(stage.rename(|from, to| fs::rename(from, to))?),
-            Some(_) => Err(TargetError::Refused { path: stage.target, reason: Refusal::Changed }),
+        match fs::symlink_metadata(&stage.target) {
+            Ok(found) if examined.is_some() && FileStamp::from_metadata(&found) == examined => {
+                Ok(stage.rename(|from, to| fs::rename(from, to))?)
+            }
+            Ok(_) => Err(TargetError::Refused { path: stage.target, reason: Refusal::Changed }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Ok(stage.rename(rename_no_replace)?)
+            }
+            Err(error) => Err(IoError::at("open", &stage.target)(error).into()),
         }
     }
 

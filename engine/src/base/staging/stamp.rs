@@ -1,7 +1,7 @@
 //! Detects that another file has taken a name, and lets runs take turns at giving names.
 
 use std::{
-    fs::File,
+    fs::{File, Metadata},
     io,
     path::Path,
     time::{Duration, Instant, SystemTime},
@@ -28,8 +28,11 @@ pub(crate) struct FileStamp {
 impl FileStamp {
     /// Returns `None` if `path` is neither a regular file nor a symbolic link.
     pub(crate) fn of(path: &Path) -> Option<Self> {
-        let metadata = path.symlink_metadata().ok().filter(|it| it.is_file() || it.is_symlink())?;
-        Some(Self {
+        Self::from_metadata(&path.symlink_metadata().ok()?)
+    }
+
+    pub(super) fn from_metadata(metadata: &Metadata) -> Option<Self> {
+        (metadata.is_file() || metadata.is_symlink()).then(|| Self {
             inode: metadata.ino(),
             bytes: metadata.len(),
             modified: metadata.modified().ok(),
