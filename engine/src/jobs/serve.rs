@@ -84,9 +84,10 @@ pub fn serve(
         at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
     let options = &Options { reading, revision, ..options.clone() };
     require_non_negative_revision(options.revision)?;
-    if let Some(out) = &options.save {
-        check_output(path, out, &options.reading, progress)?;
-    }
+    let output = match &options.save {
+        Some(out) => check_output(path, out, &options.reading, progress)?,
+        None => None,
+    };
 
     let index = |input: &Input| {
         let space = input.key_space(progress)?;
@@ -140,6 +141,9 @@ pub fn serve(
     if options.save.is_some() && served.is_past() {
         return Err(Error::new(serve::Error::PastSnapshot).at(path));
     }
+    if let Some(output) = &output {
+        replacement(&served, served.revision(), &options.reading).check(output, progress)?;
+    }
     let add_path = |error| Error::new(error).at(path);
     let served = if options.auth { served.with_users().map_err(add_path)? } else { served };
     let served = served.limited(options.max_request_bytes);
@@ -148,18 +152,32 @@ pub fn serve(
 }
 
 /// Checks that [`save`] may write a snapshot of the input at `path` to the file or object `out`.
+/// Describes the output if it is a file.
 fn check_output(
     path: &Path,
     out: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
-) -> Result<(), Error> {
+) -> Result<Option<Output>, Error> {
     require_plain_name(out)?;
     match check_new_object(out, &reading.unpacking)? {
         // Only a listing tells a missing bucket from a missing object.
-        Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(archive_error_at(out)),
-        None => file_target(&sources(path, reading), out, OutputKind::Backup, progress).map(drop),
+        Some(stores) => {
+            unless_denied(stores.list(out)).map(|_| None).map_err(archive_error_at(out))
+        }
+        None => file_target(&sources(path, reading), out, OutputKind::Backup, progress)
+            .map(|target| Some(Output::new(&target, false))),
     }
+}
+
+/// Describes a snapshot of `served` at `revision`, for the comparison with an existing backup.
+fn replacement<'r>(
+    served: &Served,
+    revision: i64,
+    reading: &'r member::Options,
+) -> Replacement<'r> {
+    let standing = served.store().ok().and_then(|store| Standing::of_db(*store.db(), None).ok());
+    Replacement::new(standing.map(|before_writes| Standing { revision, ..before_writes }), reading)
 }
 
 /// Saves the store that [`serve()`] opened at `path`, with everything that clients have written, as
@@ -181,11 +199,8 @@ pub fn save(
         let mut output = Output::new(&target, false);
         let (revision, staged) =
             served.save(&target, progress).map_err(|error| Error::new(error).at(out))?;
-        let standing =
-            served.store().ok().and_then(|store| Standing::of_db(*store.db(), None).ok());
-        let standing = standing.map(|before_writes| Standing { revision, ..before_writes });
         let (saved, stage) = staged.into_parts();
-        Replacement::new(standing, &options.reading).publish(
+        replacement(served, revision, &options.reading).publish(
             Some(stage),
             &mut output,
             progress,

@@ -5,6 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use etcdsnap_engine::{
     Reader,
+    archive::Recipients,
     jobs::{
         keys::{self, KeyValue},
         log,
@@ -167,6 +168,21 @@ fn writes_are_saved_whatever_happens_to_the_input() {
         save(&path, &options, &served, &out, &Silent).unwrap();
         assert!(has_repair(&out, "before") && has_repair(&out, "after"));
     }
+}
+
+#[test]
+fn an_encrypted_output_is_refused_before_clients_write() {
+    let dir = unpack("clean-36");
+    let (path, out) = (dir.path().join("snapshot.db"), dir.path().join("last.db"));
+    let mut encrypted = etcdsnap_engine::jobs::save::Options::default();
+    let recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p".to_owned();
+    encrypted.packing.recipients = Some(Recipients::parse(&[recipient]).unwrap());
+    etcdsnap_engine::jobs::save::save(&path, &out, &encrypted, &Silent).unwrap();
+
+    let mut options = Options::default();
+    (options.scratch, options.save) = (true, Some(out));
+    let error = serve(&path, &options, &Silent).unwrap_err().to_string();
+    assert!(error.contains("the existing backup is encrypted"), "{error}");
 }
 
 #[test]
