@@ -207,6 +207,7 @@ fn etcdutl_backup(dir: &Path) -> Result<()> {
     ensure!(diagnosis["members"][0]["role"] == "voter", "{diagnosis}");
     let first_command = diagnosis["next"][0]["command"].to_string();
     ensure!(first_command.contains("etcdsnap recover m0"), "{diagnosis}");
+    ensure!(!diagnosis.to_string().contains("No acknowledged write is lost"), "{diagnosis}");
     desk.ok("etcdsnap recover m0 --output recovered.db")?;
 
     spec.extra = vec!["--force-new-cluster".into()];

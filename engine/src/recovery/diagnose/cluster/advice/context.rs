@@ -360,8 +360,10 @@ impl<'g> AdviceContext<'g> {
             .filter(ComparedInput::has_trusted_wal)
             .filter_map(|input| input.facts.log.as_ref().map(LogFacts::last))
             .max();
+        let source_log = self.recovery_source().and_then(|source| source.log.as_ref());
 
         wals_overlap_every_majority
+            && !source_log.is_some_and(|log| log.is_etcdutl_backup)
             && last_recovered_entry.is_some()
             && last_recovered_entry >= last_logged_entry
     }

@@ -393,6 +393,7 @@ fn make_owner_of_etcdutl_backup_only_voter(facts: &mut Facts, store: Option<&Sto
     let is_backup = members(store).is_ok_and(|listed| listed.records.iter().any(is_only_voter));
     if is_backup {
         (log.conf.voters, log.last_membership_change) = (vec![owner.0], None);
+        log.is_etcdutl_backup = true;
     }
     is_backup
 }

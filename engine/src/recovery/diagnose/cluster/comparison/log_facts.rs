@@ -173,6 +173,8 @@ pub struct LogFacts {
     pub dependent_writes: u64,
     /// Index of the last entry with which `--force-new-cluster` removed another member.
     pub forced: Option<u64>,
+    /// Whether `etcdutl backup` wrote it, so that it lacks the later writes of its cluster.
+    pub is_etcdutl_backup: bool,
     /// Whether it has every record since the member was first started.
     pub has_all_records: bool,
     /// What its entries show about each member, by the last 16 bits of its id.
