@@ -222,7 +222,8 @@ impl<'r> Replacement<'r> {
         backup: &OldBackup<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<KeptBackup>, Error> {
-        if is_forbidden(file) {
+        let existing = ExistingFile::read(file);
+        if existing.is_err() && is_forbidden(file) {
             // Only the link is replaced, so the file that it leads to needs no second name.
             let is_at_risk = !file.is_symlink() || backup.has_bundle();
             return Ok(is_at_risk.then(|| KeptBackup {
@@ -234,7 +235,7 @@ impl<'r> Replacement<'r> {
                         .to_owned(),
             }));
         }
-        let existing = ExistingFile::read(file)?.filter(|it| it.content == Content::Backup);
+        let existing = existing?.filter(|it| it.content == Content::Backup);
         let Some(existing) = existing else { return Ok(None) };
         let refusal =
             |why: String| Error::refusal(why).at(file).with_message_prefix("nothing was written");
