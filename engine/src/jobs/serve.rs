@@ -234,17 +234,18 @@ pub fn save(
 /// Returns the directories that may take a snapshot which cannot be written to `out`, best first.
 /// Decrypted data only goes to the directory of `out`, into memory, or where the caller allows it.
 fn places_for_rescue(out: &Path, unpacking: &Unpacking) -> impl Iterator<Item = PathBuf> {
-    let beside_output = (!is_url(out)).then(|| parent(out).to_owned());
-    let others = [
-        Some(env::temp_dir()),
-        env::current_dir().ok(),
-        env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from),
-        Some("/dev/shm".into()),
-    ];
     let is_allowed = |place: &PathBuf| {
         !unpacking.has_plaintext()
             || File::open(place).is_ok_and(|directory| os::is_in_memory(&directory))
             || (*place == env::temp_dir() && unpacking.temp_file_policy.require_disk().is_ok())
     };
-    beside_output.into_iter().chain(others.into_iter().flatten().filter(is_allowed))
+    // The disk of the output may be the reason for the failure, so it is not the first choice.
+    let temp_dir = Some(env::temp_dir()).filter(is_allowed);
+    let beside_output = (!is_url(out)).then(|| parent(out).to_owned());
+    let others = [
+        env::current_dir().ok(),
+        env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from),
+        Some("/dev/shm".into()),
+    ];
+    temp_dir.into_iter().chain(beside_output).chain(others.into_iter().flatten().filter(is_allowed))
 }

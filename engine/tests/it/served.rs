@@ -202,7 +202,7 @@ fn writes_are_saved_elsewhere_if_the_output_cannot_be_written() {
         let (_, rest) = error.split_once("the snapshot is in ").unwrap();
         let rescued = Path::new(rest.split_once(" instead").unwrap().0);
         assert!(has_repair(rescued, "key"));
-        assert_eq!(rescued.starts_with(&outputs), !is_directory_gone, "{error}");
+        assert!(rescued.starts_with(std::env::temp_dir()) && !rescued.starts_with(&outputs));
         fs::remove_dir_all(rescued.parent().unwrap()).unwrap();
     }
 }

@@ -102,6 +102,11 @@ impl Judge<'_> {
     pub fn result(&self, fault: Fault, ran: &Traced) -> Result<&'static str> {
         let desk = &self.prepared.desk;
         let (before, after) = (&self.before.outputs, &self.after.outputs);
+        // `serve` saves the writes of its clients elsewhere if its output fails.
+        if let Some((_, rest)) = ran.said.split_once("the snapshot is in ") {
+            let (file, _) = rest.split_once(" instead").context("it names no snapshot")?;
+            desk.ok(&format!("\"$PROGRAM\" verify {file}; rm {file}; rmdir $(dirname {file})"))?;
+        }
         let State { outputs: now, temporary } = State::of(desk)?;
         check_whole(&now, before, after)?;
         ensure!(names(&desk.dir.join("tmp"))?.is_empty(), "files remain in TMPDIR");
