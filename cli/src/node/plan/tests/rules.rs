@@ -122,7 +122,17 @@ fn removes_members_only_if_quorum_remains(
         is_local_member || (request.replaced.contains(&removed.name) && !is_running)
     });
 
-    Some(remaining_voters.count() > voters.len() / 2 && are_removals_allowed)
+    // A broken member of two may vote for its own removal while it still serves.
+    let is_broken = matches!(&node.file_diagnosis, Probed::Known(files) if files.damage.is_some())
+        || has_unsaved_db(node)
+        || !node.data.has_log;
+    let votes_for_own_removal = voters.len() == 2
+        && is_broken
+        && status_with_leader(&node.local_etcd).is_some()
+        && plan.actions.first() == Some(&Action::RemoveMember);
+    let needed_count = if votes_for_own_removal { 1 } else { voters.len() / 2 + 1 };
+
+    Some(remaining_voters.count() >= needed_count && are_removals_allowed)
 }
 
 /// Unless the machine or another member needs attention first.

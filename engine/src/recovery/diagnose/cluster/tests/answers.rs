@@ -360,7 +360,10 @@ fn a_majority_of_an_even_number_and_what_covers_it_are_told_apart() {
     let quorum = answer.quorum.as_ref().unwrap();
     assert_eq!((quorum.voters, quorum.intact, quorum.needed), (2, 1, 2));
     assert!(quorum.complete && answer.sound);
-    assert!(answer.next[0].why.contains("No acknowledged write is lost"));
+    // The absent voter may still run, so the steps that keep the cluster come before the recovery.
+    let recovery = answer.next.iter().find(|step| step.command.starts_with("Recover "));
+    let promises_every_write = |why: &str| why.contains("No acknowledged write is lost");
+    assert!(recovery.is_some_and(|step| promises_every_write(&step.why)), "{:#?}", answer.next);
 }
 
 /// The commands for a single member, after `edit_member` was applied to all members in its db.
