@@ -148,6 +148,8 @@ mod tests {
         let (connector, options) =
             (Connector::new(url, |_| {}), ClientOptions::new().with_allow_http(true));
         let options = options.with_proxy_url(url).with_proxy_excludes("127.0.0.1");
+        // A minimal system has no CA certificates.
+        let options = options.with_no_system_certificates(true);
         let bucket = format!("{scheme}://bucket");
         match scheme {
             "s3" => {
