@@ -274,8 +274,15 @@ fn a_linked_backup_with_another_name_survives() {
     assert!(inode() == before && fs::read(&monday).unwrap() == backup);
     // A link that only redirects a name is followed.
     symlink("../monday.db", at("b/disk/monday.db")).unwrap();
-    assert_eq!(save("b/disk/monday.db", &[])["linkedBackup"], Value::Null);
+    let first = save("b/disk/monday.db", &[]);
+    assert_eq!(first["linkedBackup"], Value::Null);
     assert!(at("b/disk/monday.db").is_symlink() && inode() != before);
+    // But the backup that was there before the link is kept, and only that one.
+    assert_eq!(first["keptBackup"]["reason"], "linked");
+    assert!(fs::read(first["keptBackup"]["path"].as_str().unwrap()).unwrap() == backup);
+    let later = std::time::SystemTime::now() + std::time::Duration::from_secs(1);
+    File::open(&monday).unwrap().set_modified(later).unwrap();
+    assert_eq!(save("b/disk/monday.db", &[])["keptBackup"], Value::Null);
 }
 
 /// Whether the kernel follows such a link depends on the host's `protected_symlinks`.

@@ -1,6 +1,9 @@
 //! Compares a new backup with the one whose name it takes.
 
-use std::path::{Path, PathBuf};
+use std::{
+    iter,
+    path::{Path, PathBuf},
+};
 
 use serde::Serialize;
 
@@ -26,6 +29,9 @@ use crate::{
     },
     jobs::{Input, Output, reading::json},
 };
+
+/// The number of symbolic links that Linux follows in one path.
+const MAX_LINKS: usize = 40;
 
 /// The backup that had the output's name before, and is better than the new one in some way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -64,6 +70,8 @@ pub enum KeepReason {
     Repaired,
     /// The old backup has a certificate and configuration bundle, and the new backup has none.
     CertificateBundle,
+    /// The output is a symbolic link that was pointed at the old backup after that was written.
+    Linked,
 }
 
 /// What it means if a new backup has a lower revision than the old one.
@@ -202,7 +210,7 @@ impl<'r> Replacement<'r> {
                 return Err(TargetError::Refused { path, reason }.into());
             }
             require_replaceable(file, OutputKind::Backup)?;
-            self.decide(file, &OldBackup::at(file, &bundle), progress)
+            self.decide(file, given, &OldBackup::at(file, &bundle), progress)
         })
     }
 
@@ -219,6 +227,7 @@ impl<'r> Replacement<'r> {
     fn decide(
         &mut self,
         file: &Path,
+        given: &Path,
         backup: &OldBackup<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<KeptBackup>, Error> {
@@ -267,8 +276,13 @@ impl<'r> Replacement<'r> {
             (KeepReason::CertificateBundle, why.to_owned())
         });
 
+        let linked = is_link_to_earlier_file(given, file).then(|| {
+            let why = "the output is a link that was pointed at this backup after it was written";
+            (KeepReason::Linked, why.to_owned())
+        });
+
         let revision = old.map(|old| old.revision);
-        Ok(worse_data.or(lost_bundle).map(|(reason, explanation)| KeptBackup {
+        Ok(worse_data.or(lost_bundle).or(linked).map(|(reason, explanation)| KeptBackup {
             path: backup.unused_kept_path(revision),
             revision,
             reason,
@@ -342,6 +356,17 @@ impl<'r> Replacement<'r> {
             )),
         })
     }
+}
+
+/// Whether the output `given` is followed to `file`, and a link on the way is not older than that
+/// file. A link like `etcd.db -> 2027-01-07/etcd.db` is made after its backup, whereas a link that
+/// redirects the output to another disk is older than every backup that was written through it.
+fn is_link_to_earlier_file(given: &Path, file: &Path) -> bool {
+    let modified = |path: &Path| path.symlink_metadata().and_then(|it| it.modified()).ok();
+    let next = |link: &PathBuf| Some(parent(link).join(link.read_link().ok()?));
+    let way = iter::successors(Some(given.to_owned()), next).take(MAX_LINKS);
+    !file.is_symlink()
+        && way.filter(|path| path.is_symlink()).any(|link| modified(&link) >= modified(file))
 }
 
 /// Whether the next run may be able to read the old file in spite of `fault`. A lack of room to
