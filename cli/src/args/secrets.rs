@@ -13,9 +13,13 @@ pub fn safe_error_text(error: &clap::Error) -> Option<String> {
     let culprit = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let may_be_passphrase = match error.kind() {
         ErrorKind::UnknownArgument => {
-            !culprit.starts_with("--")
-                && culprit != "-o"
-                && process_arguments().any(|it| is_passphrase_flag(&it))
+            let mut from_flag = process_arguments().skip_while(|it| !is_passphrase_flag(it));
+            if culprit.starts_with("--") {
+                let is_mistyped_flag = error.get(ContextKind::SuggestedArg).is_some();
+                !is_mistyped_flag && from_flag.nth(1).is_some_and(|it| it.starts_with(&culprit))
+            } else {
+                culprit != "-o" && from_flag.next().is_some()
+            }
         }
         ErrorKind::TooManyValues => is_passphrase_flag(&culprit),
         _ => false,

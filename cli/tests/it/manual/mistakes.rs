@@ -250,6 +250,7 @@ fn a_secret_that_could_be_a_path_is_refused() {
         ("convert snapshot.db Age-Plugin-YubiKey-1sesame00", "--identity"),
         ("save snapshot.db --passphrase sesame", "takes no value"),
         ("save snapshot.db --passphrase open.sesame", "takes no value"),
+        ("save snapshot.db --passphrase --open=sesame", "takes no value"),
         ("save snapshot.db --passphrase open/sesame", "takes no value"),
         ("save snapshot.db --passphrase sesame/", "takes no value"),
         ("save snapshot.db --passphrase open.sesame out.age", "takes no value"),
