@@ -64,6 +64,8 @@ pub mod proc {
     pub use crate::base::os::proc::{Process, mounts};
 }
 
+pub use crate::base::os::free_memory;
+
 pub mod receive {
     pub use crate::jobs::receive::{
         Disagreement, Expected, Reading, Received, Receiver, Sender, Transfer,

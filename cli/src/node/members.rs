@@ -259,8 +259,11 @@ impl Host<'_> {
     /// Guesses the client URL of a member on `host` from this node's advertised URL. Returns `None`
     /// if the result is one of this node's own URLs.
     pub fn client_url_at(&self, host: &str) -> Option<String> {
-        let own = self.advertised_url()?;
-        let url = own.replacen(&format!("//{}:", host_of(own)?), &format!("//{host}:"), 1);
-        (!self.node.client_urls.contains(&url)).then_some(url)
+        with_host(self.advertised_url()?, host).filter(|url| !self.node.client_urls.contains(url))
     }
+}
+
+/// Returns `url` with another `host`.
+pub(super) fn with_host(url: &str, host: &str) -> Option<String> {
+    Some(url.replacen(&format!("//{}:", host_of(url)?), &format!("//{host}:"), 1))
 }

@@ -436,7 +436,7 @@ pub struct Peer {
     pub reply: Reply,
     /// What is wrong with the snapshot that it would send to a new member.
     #[serde(default)]
-    pub snapshot_fault: Option<String>,
+    pub snapshot_fault: Probed<Option<String>>,
     /// The comparison of this node's current data with the peer's cluster.
     #[serde(rename = "comparison")]
     pub local_data_comparison: Probed<WriteComparison>,
@@ -621,6 +621,12 @@ impl MemberStatus {
         self.has_member(Some(other.cluster), Some(other.member))
             && other.has_member(Some(self.cluster), Some(self.member))
             && !self.is_duplicate_of(other)
+    }
+
+    /// Returns whether this is the server `contact` or another member of its cluster. A server that
+    /// is missing from its own member list is only recognised by its URL.
+    pub fn is_reached_through(&self, contact: &Self) -> bool {
+        self.is_in_cluster_with(contact) || self.url == contact.url
     }
 
     /// Returns whether both have the same member id, but are different servers. Each server

@@ -15,9 +15,9 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     finding::{Finding, Severity},
+    internal::free_memory,
     jobs::verify::{Options, verify},
 };
-use procfs::{Current as _, Meminfo};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::node::{
@@ -35,7 +35,7 @@ const PART_BYTES: u64 = 8 << 20;
 /// caught a WAL record while etcd was writing it.
 pub(super) fn find_damage(host: &Host<'_>) -> Result<Vec<Finding>> {
     let db_bytes = host.node.member_dir().join("snap/db").metadata()?.len();
-    let available_bytes = Meminfo::current()?.mem_available.unwrap_or_default();
+    let available_bytes = free_memory().context("the available memory is unknown")?;
     ensure!(db_bytes <= available_bytes / MAX_SHARE_OF_MEMORY, "too little memory is available");
 
     let check = || retry(|| verify_copy(host), |_| true);
@@ -69,6 +69,7 @@ fn verify_copy(host: &Host<'_>) -> Result<Vec<Finding>> {
     let mut options = Options::default();
     options.reading.access = host.reading.access;
     let mut findings = verify(links.path(), &options, &host.context.ui)?.answer.findings;
+    // Warnings may be about the copy, whose owner, mode and path are not those of the files.
     findings.retain(|finding| finding.severity == Severity::Damage);
     Ok(findings)
 }

@@ -14,6 +14,7 @@ use crate::{
     live::{PeerPort, ServerKind},
     node::{
         Host,
+        members::with_host,
         observation::{
             ListedMember, Observation, Peer, PeerDiscovery, Probed, Reply, have_common_url,
             host_of, name_of,
@@ -194,7 +195,7 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
         peer_urls,
         peer_port: PeerPort::NotProbed,
         reply,
-        snapshot_fault: None,
+        snapshot_fault: Probed::Skipped,
         local_data_comparison: Probed::Skipped,
         old_dir_comparisons: Vec::new(),
     }
@@ -237,8 +238,7 @@ fn probe_peer_port(host: &Host<'_>, peer: &mut Peer) {
 /// Returns the client URL of `peer` with the host of its peer URL. Its own host may be a load
 /// balancer, which accepts connections for a stopped member too.
 fn client_url_on_peer_host(peer: &Peer) -> Option<String> {
-    let (client_host, peer_host) = (host_of(&peer.client_url)?, host_of(peer.peer_urls.first()?)?);
-    Some(peer.client_url.replacen(&format!("//{client_host}:"), &format!("//{peer_host}:"), 1))
+    with_host(&peer.client_url, host_of(peer.peer_urls.first()?)?)
 }
 
 /// Returns whether `url` leads to this machine, where this node's own etcd may listen.
@@ -287,7 +287,7 @@ fn add_comparisons(host: &Host<'_>, observation: &mut Observation) {
 
         for peer in &mut observation.peers {
             if let Reply::Status(status) = &mut peer.reply
-                && (status.is_in_cluster_with(&cluster) || status.url == cluster.url)
+                && status.is_reached_through(&cluster)
             {
                 (peer.local_data_comparison, status.permission_error) =
                     (comparison.clone(), permission_error.clone());

@@ -15,7 +15,7 @@ use crate::{
     live::ServerKind,
     node::{
         Host,
-        observation::{MemberStatus, Observation, Peer},
+        observation::{MemberStatus, Observation, Peer, Probed},
         requests::Verb,
     },
 };
@@ -28,7 +28,7 @@ const MAX_DOCTOR_DB_BYTES: u64 = 256 << 20;
 pub(super) fn add_faults(host: &Host<'_>, observation: &mut Observation, cluster: &MemberStatus) {
     let status_of = |peer: &Peer| {
         let status = peer.reply.status_if_serving().filter(|_| !peer.reply.is_learner())?;
-        (status.is_in_cluster_with(cluster) || status.url == cluster.url).then(|| status.clone())
+        status.is_reached_through(cluster).then(|| status.clone())
     };
     let is_leader = |status: &MemberStatus| status.details.iter().any(|it| it.is_leader);
     let is_leader_known = observation.peers.iter().filter_map(status_of).any(|it| is_leader(&it));
@@ -39,25 +39,32 @@ pub(super) fn add_faults(host: &Host<'_>, observation: &mut Observation, cluster
             && status.sends_snapshot_by_path()
             && status.permission_error.is_none()
         {
-            // An error of this node says nothing about the member's db.
-            peer.snapshot_fault = find_fault(host, &status).ok().flatten();
+            let is_doctor = host.request.verb == Verb::Doctor;
+            let is_large = status.details.iter().any(|it| it.db_bytes > MAX_DOCTOR_DB_BYTES);
+            if is_doctor && is_large {
+                continue;
+            }
+            peer.snapshot_fault = match find_fault(host, &status) {
+                Ok(fault) => Probed::Known(fault),
+                // The rejoin that `doctor` advises repeats the check, and refuses if it fails.
+                Err(_) if is_doctor => Probed::Skipped,
+                Err(error) => Probed::Unknown(format!("{error:#}")),
+            };
         }
     }
 }
 
 /// Receives a snapshot into a file without a name, and returns what is wrong with it.
 fn find_fault(host: &Host<'_>, member: &MemberStatus) -> Result<Option<String>> {
-    let db_bytes = member.details.as_ref().context("no status")?.db_bytes;
-    if host.request.verb == Verb::Doctor && db_bytes > MAX_DOCTOR_DB_BYTES {
-        return Ok(None);
-    }
+    let db_bytes = member.details.as_ref().context("its status is unknown")?.db_bytes;
     host.node.require_space(Some(db_bytes))?;
-    let directory = host.node.data_dir.ancestors().find(|it| it.is_dir()).context("no dir")?;
-    let mut file = tempfile::tempfile_in(directory)?;
+    let directory = host.node.data_dir.ancestors().find(|it| it.is_dir());
+    let directory = directory.context("the data dir has no parent directory")?;
+    let mut file = tempfile::tempfile_in(directory)
+        .with_context(|| format!("cannot create a file in {}", directory.display()))?;
 
-    let Ok(sender) = host.member(slice::from_ref(&member.url), ServerKind::Named) else {
-        return Ok(None);
-    };
+    let sender = host.member(slice::from_ref(&member.url), ServerKind::Named).ok();
+    let sender = sender.with_context(|| format!("{} no longer answers", member.url))?;
     let mut has_failed_here = false;
     let received = sender.remote.snapshot(|part| {
         has_failed_here = true;

@@ -38,8 +38,8 @@ pub struct Diagnosis(pub Result<Answer, Unchecked>);
 /// Why the node's files have no diagnosis.
 pub enum Unchecked {
     NoFiles,
-    /// etcd changed the files during every attempt to read them.
-    Changing,
+    /// etcd changed the files during every attempt to read them. This says why a copy did not help.
+    Changing(String),
     /// etcd kept changing the files, so only a copy was verified. This is its damage.
     OnlyVerified(Vec<Finding>),
     /// The error, with its advice.
@@ -50,8 +50,8 @@ impl Unchecked {
     fn reason(&self) -> &str {
         match self {
             Self::NoFiles => "there are none",
-            Self::Changing | Self::OnlyVerified(_) => "etcd keeps writing",
-            Self::Failed(error) => error,
+            Self::OnlyVerified(_) => "etcd keeps writing",
+            Self::Changing(reason) | Self::Failed(reason) => reason,
         }
     }
 }
@@ -60,8 +60,10 @@ impl Unchecked {
 impl std::fmt::Display for Unchecked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Changing => write!(f, "not checked, because {}", self.reason()),
-            Self::OnlyVerified(damage) if damage.is_empty() => f.write_str("healthy"),
+            Self::Changing(_) => write!(f, "not checked, because {}", self.reason()),
+            Self::OnlyVerified(damage) if damage.is_empty() => {
+                f.write_str("no damage in a copy; etcd keeps writing")
+            }
             Self::OnlyVerified(_) => f.write_str("damaged"),
             Self::NoFiles | Self::Failed(_) => f.write_str(self.reason()),
         }
@@ -85,7 +87,14 @@ impl Diagnosis {
             ) {
                 Err(_) if !data.has_db && !data.has_log => Err(Unchecked::NoFiles),
                 Err(error) if error.is_due_to_changed_files() => Err(busy_files::find_damage(host)
-                    .map_or(Unchecked::Changing, Unchecked::OnlyVerified)),
+                    .map_or_else(
+                        |error| {
+                            Unchecked::Changing(format!(
+                                "etcd keeps writing, and a copy cannot be checked: {error:#}"
+                            ))
+                        },
+                        Unchecked::OnlyVerified,
+                    )),
                 answer => answer.map_err(|error| Unchecked::Failed(engine_sentence(&error))),
             },
         ))

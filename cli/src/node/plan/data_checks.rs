@@ -203,7 +203,9 @@ impl NodeAdviser<'_> {
             return self.advise_start(state, &cause);
         }
         // If every member has lost its files, none can rejoin. A stop keeps each db for a recovery.
-        if node.has_deleted_db_open() && node.peers.iter().any(|it| it.snapshot_fault.is_some()) {
+        if node.has_deleted_db_open()
+            && node.peers.iter().any(|it| matches!(it.snapshot_fault, Probed::Known(Some(_))))
+        {
             let cause =
                 format!("{cause}, and the cluster cannot send a snapshot. The stop copies the db");
             return self.advise_command(state, &cause, self.request.with_command("node stop"));

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::node::{
     Journal, NodeRequest, Observation,
-    observation::{ListedMember, MemberStatus, Peer, PeerDiscovery, host_of},
+    observation::{ListedMember, MemberStatus, Peer, PeerDiscovery, Probed, host_of},
 };
 
 /// The members of the cluster, by their part in the rejoin.
@@ -318,9 +318,17 @@ fn require_network(node: &Observation, groups: &MemberGroups<'_>) -> Result<(), 
 /// Refuses if the leader could not send its data to the learner.
 fn require_snapshot(node: &Observation, cluster: &MemberStatus) -> Result<(), PlanRefusal> {
     for ServingPeer { peer, status } in node.serving_peers() {
-        if let Some(fault) = &peer.snapshot_fault
-            && (status.is_in_cluster_with(cluster) || status.url == cluster.url)
-        {
+        if !status.is_reached_through(cluster) {
+            continue;
+        }
+        if let Probed::Unknown(error) = &peer.snapshot_fault {
+            let message = format!(
+                "cannot check that {} can send the data to a new member: {error}. Fix that, and run the command again",
+                peer.name
+            );
+            return Err(PlanRefusal::new(RefusalKind::CannotJoin, message));
+        }
+        if let Probed::Known(Some(fault)) = &peer.snapshot_fault {
             let message = format!(
                 "{name} cannot send the data to a new member, because {fault}. Its db may have been deleted or replaced: run `etcdsnap doctor` on {name} first",
                 name = peer.name

@@ -189,7 +189,7 @@ impl ObservationGenerator {
                 is_listening: reply.is_port_closed() == self.one_in(12),
                 peer_port: self.random_peer_port(),
                 reply,
-                snapshot_fault: self.one_in(20).then(|| "empty".into()),
+                snapshot_fault: Probed::Known(self.one_in(20).then(|| "empty".into())),
                 local_data_comparison: Probed::Known(WriteComparison {
                     cluster_origin: origin,
                     local_only_key_count: self.one_in(8).into(),
