@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use super::{
     Archive, Bench, Carve, Compact, Connection, Convert, Diff, Doctor, Explain, File, Get, Global,
     HashKv, History, Input, InputAt, Keys, List, Log, Node, Page, Prune, PutBack, Recover, Redact,
-    RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal,
+    RepairMembership, Report, Restore, Salvage, Save, Top, Verify, Wal, WhatHappened,
     defrag::{DEFRAG_HELP, Defrag},
     find::{FIND_HELP, Find},
     kube::Kube,
@@ -209,6 +209,11 @@ pub enum Command {
     /// Search keys, values and Kubernetes objects for text, like grep.
     #[command(after_help = FIND_HELP)]
     Find(Box<Find>),
+    /// List what stands out in the history: large deletions, bursts, changes of access.
+    #[command(
+        after_help = "The command reads the whole WAL, also after a compaction and beside a damaged db. It compares each part of the history with the rest, and lists what is unusual, with a command that shows its details. It prints keys but no values.\n\nExit code 1 means that an input is damaged, or that members differ. It does not depend on whether something stands out.\n\nExample:\n  etcdsnap what-happened /var/lib/etcd\n  etcdsnap what-happened /backups --since 2d"
+    )]
+    WhatHappened(WhatHappened),
     /// Show every put and deletion of a key that is still in the file.
     #[command(
         after_help = "PATH can also be a directory of backups. The command then shows the backups in which the key appeared, changed and was last seen, along with recovery instructions. Exit code 1 means that a backup could not be read.\n\nExample:\n  etcdsnap history backup.db /registry/deployments/shop/web\n  etcdsnap history /backups /app/config --values"

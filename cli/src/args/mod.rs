@@ -35,6 +35,7 @@ mod time;
 mod topics;
 mod undo;
 mod wal;
+mod what_happened;
 
 pub use bench::Bench;
 pub use code::Question;
@@ -64,3 +65,4 @@ pub use snapshots::{Compact, Convert, Packing, Redact, Save};
 pub use time::{At, Period, When};
 pub use undo::{Archive, PutBack};
 pub use wal::Wal;
+pub use what_happened::WhatHappened;

@@ -66,6 +66,7 @@ const GROUPS: [Group; 9] = [
     (
         "Find out what changed",
         &[
+            ("what-happened", "List what stands out in the history (start here)"),
             ("history", "Show how a key changed"),
             ("log", "List all changes in revision order"),
             ("diff", "Compare two inputs or two revisions"),

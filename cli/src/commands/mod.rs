@@ -19,6 +19,7 @@ mod deletion;
 mod demo;
 mod diff;
 mod doctor;
+mod event_details;
 mod explain;
 mod export_v2;
 mod find;
@@ -54,6 +55,7 @@ mod top;
 mod traced;
 mod verify;
 mod wal;
+mod what_happened;
 mod written;
 
 pub use run::run;

@@ -21,6 +21,7 @@ use etcdsnap_engine::{
             Part, Report,
             html::{self, Section},
         },
+        what_happened::Event,
     },
     progress::{Progress as _, Step},
     staging::{Filesystem, IoError, Space, Target},
@@ -125,6 +126,10 @@ impl Words for ReportWords {
 
     fn command(&self, task: &Task) -> String {
         task::command(task, &self.0)
+    }
+
+    fn details(&self, event: &Event) -> Option<String> {
+        super::event_details::command(event, &self.0)
     }
 
     fn refused(&self, path: &Path, error: &Error) {

@@ -118,6 +118,7 @@ fn dispatch(context: &Context, command: Command, connection: &Connection) -> Res
         Command::Alarms(args) => alarms::run(context, &args),
         Command::Members(args) => members::run(context, &args),
         Command::Wal(args) => wal::run(context, &args),
+        Command::WhatHappened(args) => super::what_happened::run(context, &args),
         Command::History(args) => changes::history(context, &args),
         Command::Log(args) => changes::log(context, &args),
         Command::Diff(args) => diff::run(context, &args),

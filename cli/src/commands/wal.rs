@@ -59,12 +59,15 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     };
     let header = pad_columns(["INDEX", "TERM", Listing::TIME, "OUTCOME", "OP"]);
     let new_sink = || LongText::after(listing.map(|it| it.row(&header, "KEY")).unwrap_or_default());
-    let listed = wal_with(&args.path, &context.unpacking, &options, render, new_sink)?;
+    let listed = wal_with(&args.path, &context.unpacking, &options, &context.ui, render, new_sink)?;
 
     if any_record.get().is_none() && args.key_prefix.is_some() && args.tail != Some(0) {
         context.warn(
             "note: no WAL entry matches. The --key-prefix value must start at the first character of the key, for example /registry/pods/",
         );
+    }
+    if listed.head.has_unnamed_lease_keys {
+        context.warn("note: the files do not name all keys of the leases that ended, so such entries may be missing; `--type lease-revoke` without --key-prefix lists them all");
     }
     if listed.head.contradicts_db {
         say(

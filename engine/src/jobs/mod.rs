@@ -52,7 +52,7 @@ use crate::keyspace::mvcc::KeyName;
 pub(crate) use backup::node_files;
 pub use backup::{compact, convert, defrag, list, moments, prune, save, verify, verify_many};
 pub(crate) use backup::{metrics, receive};
-pub use forensics::{carve, pages, redact, salvage, wal};
+pub use forensics::{carve, pages, redact, salvage, wal, what_happened};
 pub use inspect::{
     alarms, at, auth, check, diff, export_v2, hashkv, history, info, keys, leases, log, members,
     status, top,

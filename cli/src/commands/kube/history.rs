@@ -1,5 +1,7 @@
 //! `kube history`: how objects changed.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
@@ -27,6 +29,8 @@ use crate::{
 const HEADERS: [&str; 6] = ["REVISION", "WRITTEN", "CHANGE", "OBJECT", "CLIENT", "FIELDS"];
 /// Maximum number of field names in a table row.
 const MAX_FIELD_NAMES: usize = 3;
+/// By default, a creation with more fields than this is folded into one line.
+const MAX_CREATED_FIELDS: usize = 10;
 const NOT_COMPARED: &str = "not compared: the previous version is unreadable";
 
 /// Prints the versions of objects.
@@ -47,13 +51,20 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     options.past = args.past;
     options.omit_created_fields = format == Format::Simple;
     let signs = Signs::of(format);
+    let is_folded = !output::is_verbose() && !options.shown.all_fields;
+    let status_updates = AtomicU64::new(0);
     let render = |version: Version| match format {
+        Format::Simple if is_folded && changes_only_status(&version) => {
+            status_updates.fetch_add(1, Ordering::Relaxed);
+            Row::Listed(Piece::text(""))
+        }
         Format::Json => Row::json(&version, version.has_revision()),
-        Format::Simple => Row::Listed(Piece::text(simple(&version, &signs))),
+        Format::Simple => Row::Listed(Piece::text(simple(&version, is_folded, &signs))),
         Format::Table => Row::Listed(Piece::Row(cells(&version))),
         Format::Fields => Row::Listed(Piece::text(pairs(&version))),
     };
     let begin = |head: &Head| {
+        status_updates.store(0, Ordering::Relaxed);
         Rows::new(match format {
             Format::Json => LongText::list(head, "versions"),
             Format::Table => LongText::table(
@@ -113,11 +124,24 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         let updates = counted(found.left_out, "update is", "updates are");
         context.warn(&format!("note: {updates} omitted because only hidden fields changed; use --all-fields to show these fields"));
     }
+    if let count @ 1.. = status_updates.into_inner() {
+        let updates = counted(count, "update of the status is", "updates of the status are");
+        context.warn(&format!("note: {updates} omitted; use --verbose to show them"));
+    }
     fields::say_hidden_fields(context, args.shown);
 
     let is_complete = found.missing.is_empty() && found.unreadable.is_empty();
     let exit = Exit::success_if(is_complete);
     Ok(Answer::long(found.versions.sink.finish(tail)?, exit))
+}
+
+/// Whether `version` is an ordinary update that changes nothing but the status of its object.
+fn changes_only_status(version: &Version) -> bool {
+    let fields = version.fields.as_deref().unwrap_or_default();
+    version.verb == Verb::Update
+        && (version.missing_versions, version.more_fields) == (0, 0)
+        && !fields.is_empty()
+        && fields.iter().all(|field| field.path.split(['.', '[']).next() == Some("status"))
 }
 
 /// Prints how the objects changed between the backups in a directory.
@@ -210,7 +234,7 @@ fn marks(version: &Version) -> String {
 
 /// Formats a version as a heading, followed by its changed fields. If the previous version is
 /// unknown, it shows the content of the request or the fields that each client owns instead.
-fn simple(version: &Version, signs: &Signs) -> String {
+fn simple(version: &Version, is_folded: bool, signs: &Signs) -> String {
     let by = version.author.as_ref().map(|author| format!(" by {}", fields::client(author)));
     let mut text = format!(
         "{} {}: {} {}{}{}{}\n",
@@ -234,8 +258,11 @@ fn simple(version: &Version, signs: &Signs) -> String {
 
     // The fields of new objects are shown only if the user named the objects. Otherwise there would
     // be too many.
-    if version.is_named || version.verb != Verb::Create {
-        let changed = version.fields.as_deref().unwrap_or_default();
+    let changed = version.fields.as_deref().unwrap_or_default();
+    if version.verb == Verb::Create && is_folded && changed.len() > MAX_CREATED_FIELDS {
+        let count = changed.len() as u64 + version.more_fields;
+        text += &format!("{indent}with {count} fields; use --verbose to show them\n");
+    } else if version.is_named || version.verb != Verb::Create {
         text += &fields::lines(changed, version.more_fields, indent, signs);
     }
     if version.verb == Verb::Update && version.fields.as_ref().is_some_and(Vec::is_empty) {

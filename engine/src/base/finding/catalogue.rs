@@ -170,7 +170,7 @@ catalogue! {
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The WAL contains entries that are not in the db yet.
     DbBehind("db-behind", Member, [Note: Harmless],
-        "etcd writes to its WAL first and to the db later, so the db is almost always slightly behind. No data is lost. etcd applies the remaining entries when it starts, and every etcdsnap command applies them too.",
+        "etcd writes to its WAL first and to the db later, so the db is almost always slightly behind. No data is lost. etcd applies the remaining entries when it starts, and so do the etcdsnap commands that read keys. Those that look at the pages of the file do not.",
         "No action is needed. When you copy the files, keep the db and the WAL together.", []),
     /// The db is empty or contains only zeros.
     DbBlank("db-blank", Member, [Damage: RecordsUnreadable],

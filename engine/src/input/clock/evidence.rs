@@ -32,6 +32,9 @@ pub enum Source {
     /// The writer of a continuous archive measured the time, by asking the member before and after
     /// the write.
     Archive,
+    /// The time at which a WAL segment or a raft snapshot was last modified. It never selects a
+    /// revision, because a copy of the files may have other times.
+    File,
 }
 
 /// One end of an interval.
@@ -52,6 +55,19 @@ pub struct Bounds {
     pub not_before: Option<Bound>,
     /// The revision was written at this time or earlier.
     pub not_after: Option<Bound>,
+}
+
+impl Bounds {
+    /// Returns the times that both intervals allow, or `None` if they contradict each other.
+    pub(crate) fn intersect(self, other: Self) -> Option<Self> {
+        let not_before =
+            self.not_before.into_iter().chain(other.not_before).max_by_key(|it| it.time);
+        let not_after = self.not_after.into_iter().chain(other.not_after).min_by_key(|it| it.time);
+        match (not_before, not_after) {
+            (Some(earliest), Some(latest)) if earliest.time > latest.time => None,
+            _ => Some(Self { not_before, not_after }),
+        }
+    }
 }
 
 impl Serialize for Bounds {

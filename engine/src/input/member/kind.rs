@@ -47,7 +47,6 @@ impl InputKind {
     }
 
     /// Whether `path` is a directory or a prefix that has none of these kinds.
-    #[cfg(feature = "search")]
     pub fn is_plain_directory(path: &Path, options: &Options) -> bool {
         match Self::of(path, options) {
             Ok(Self::File) => is_url_without_object(path, &options.unpacking),

@@ -66,7 +66,8 @@ mod wal_state;
 pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
 pub(crate) use archived::{
-    AppliedEntries, ArchivePosition, ArchivedWal, ReplayGoal, ReplayStart, WantedChanges,
+    AppliedEntries, ArchivePosition, ArchivedContent, ArchivedWal, ReplayGoal, ReplayStart,
+    WantedChanges,
 };
 pub use committed::Committed;
 pub(crate) use committed::RevisionBounds;

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     base::progress::{Interrupted, Progress},
+    formats::pb::wire::EntryRef,
     formats::wal::{Log, Segment},
     input::clock::{Bounds, LogTimes, Processes},
     input::member::Opened,
@@ -168,6 +169,20 @@ impl<'a> WalChanges<'a> {
         }
         request.write_time_bounds = self.write_time_bounds(entry.index);
         Some(request)
+    }
+
+    /// Like [`WalChanges::get`], but does not decode an entry that only writes one key, unless it
+    /// was refused. Any other request comes with its entry.
+    pub(crate) fn get_unless_single_write(
+        &self,
+        position: usize,
+    ) -> Option<(Request<'a>, Option<EntryRef<'a>>)> {
+        let mut request = self.get_wanted(position, &|_| false)?;
+        if request.outcome == Outcome::Refused {
+            request = self.get(position)?;
+        }
+        let is_single_write = matches!(self.single_keys.get(position), Some(Some(_)));
+        Some((request, (!is_single_write).then_some(self.entries.all[position].entry)))
     }
 
     /// The entry whose record begins at `offset` in the segment with this number.

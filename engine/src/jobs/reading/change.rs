@@ -63,7 +63,7 @@ pub struct Change {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub assumed: bool,
     /// Whether the WAL shows that the key was deleted because its lease expired or was revoked.
-    /// Only the jobs that are asked for past changes set this.
+    /// A data dir only shows it to a job that was asked for past changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lease_ended: bool,
     /// See [`Change::user`].
@@ -241,8 +241,8 @@ impl Change {
         }
     }
 
-    /// Returns the etcd user or the common name of the client certificate, if the job was asked for
-    /// past changes and the WAL shows a client.
+    /// Returns the etcd user or the common name of the client certificate, if the server recorded
+    /// one. A data dir only shows it to a job that was asked for past changes.
     pub fn user(&self) -> Option<&str> {
         self.from_wal.as_ref().map_or(&self.user_of_db_record, |wal| &wal.user).as_deref()
     }
@@ -299,17 +299,11 @@ impl ChangeDescriber<'_> {
         change.version_guessed = proof == Proof::VersionAssumed;
         change.assumed = proof >= Proof::ValueAssumed;
 
-        // In a salvaged db, a record may have the revision of another request.
-        let is_confirmed_by_wal = merged.wal_details.is_some();
-        let is_revision_reliable = is_confirmed_by_wal || !self.input.has_holes();
-        if is_revision_reliable
-            && let Some(request) = self.wal_history.request_of_revision(change.revision)
-        {
-            change.raft_index = Some(request.index);
-            change.lease_ended = request.revokes_lease;
-            change.user_of_db_record =
-                request.user.map(|user| String::from_utf8_lossy(user).into_owned());
-        }
+        let origin = self.wal_history.origin_of(self.input, merged);
+        change.raft_index = origin.index.or(change.raft_index);
+        change.lease_ended = origin.revokes_lease;
+        change.user_of_db_record =
+            origin.user.map(|user| String::from_utf8_lossy(user).into_owned());
     }
 }
 

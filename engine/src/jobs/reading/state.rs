@@ -120,7 +120,7 @@ impl StateRead {
     }
 
     /// Describes an input that was not opened as a db.
-    pub(super) fn of_path(path: PathBuf) -> Self {
+    pub(crate) fn of_path(path: PathBuf) -> Self {
         Self { path, ..Self::default() }
     }
 

@@ -9,7 +9,7 @@ use crate::{
     base::finding::Severity,
     input::member::Options,
     input::member::{Committed, Rebuilt},
-    jobs::{Input, StateRead, reading::json},
+    jobs::{Input, StateRead, reading::json, what_happened},
     recovery::diagnose::{Verdict, cluster::Answer},
 };
 
@@ -21,6 +21,10 @@ pub struct Report<T> {
     pub answer: Answer,
     /// The inputs, in the order of their paths.
     pub parts: Vec<Part<T>>,
+    /// What happened in the history of the inputs, or a sentence about why that cannot be read.
+    pub events: Result<what_happened::Answer, String>,
+    /// For each event, the command that shows its details.
+    pub commands: Vec<Option<String>>,
 }
 
 /// One of the inputs.

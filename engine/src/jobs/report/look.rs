@@ -13,7 +13,7 @@ use crate::{
     jobs::require_enough_memory,
     jobs::{
         Input, Words, reading::ask::add_path_and_hint, recovery::several_inputs::Examiner,
-        refuse_moment,
+        refuse_moment, what_happened::what_happened_given,
     },
     recovery::diagnose::{ServerStart, cluster::Examined},
 };
@@ -98,7 +98,13 @@ fn collect_report<T>(
         };
         parts.push(Part { path: path.clone(), read });
     }
-    Ok(Report { answer: answer?, parts })
+
+    let answer = answer?;
+    let readable = parts.iter().filter(|part| part.read.is_ok()).map(|part| part.path.clone());
+    let events = what_happened_given(&answer, &Vec::from_iter(readable), reading, progress);
+    progress.go_on()?;
+    let commands = events.iter().flat_map(|it| &it.events).map(|it| words.details(it)).collect();
+    Ok(Report { answer, parts, events: events.map_err(|error| words.sentence(&error)), commands })
 }
 
 /// The summary of an input. It can be trusted only if the input's files did not change.

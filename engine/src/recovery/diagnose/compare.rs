@@ -17,6 +17,9 @@ pub struct Difference {
     /// The first revision with different records, or `None` if the histories are equal as far as
     /// both have them.
     pub first_revision: Option<i64>,
+    /// Set if the keys already differ at the last compaction. They are known to differ from this
+    /// revision on, and may have begun to differ earlier.
+    pub compacted_start: Option<i64>,
     /// The revision up to which they were compared.
     pub compared_to: i64,
     /// The revision at which `keys` differ: `compared_to`, or that of the last compaction if only
@@ -31,6 +34,17 @@ pub struct Difference {
 }
 
 impl Difference {
+    /// The oldest revision at which both sides are known to differ.
+    pub fn oldest_revision(&self) -> Option<i64> {
+        self.compacted_start.or(self.first_revision)
+    }
+
+    /// Returns the words for the start of the difference, such as "revision 22 or earlier".
+    pub fn describe_start(&self) -> Option<String> {
+        let bound = if self.compacted_start.is_some() { " or earlier" } else { "" };
+        Some(format!("revision {}{bound}", self.oldest_revision()?))
+    }
+
     /// Whether damage to one value explains the difference. Two histories usually differ in more.
     pub fn may_be_damage(&self) -> bool {
         self.count <= 1 && !self.other_revisions
@@ -68,10 +82,13 @@ pub fn compare(
     };
     // A compaction keeps the newest record of each key, and HashKV covers it. Later records may
     // hide it at `common_revision`.
-    let may_later_writes_hide_difference = (1..common_revision).contains(&compact_revision);
-    if differing.count == 0 && may_later_writes_hide_difference {
-        keys_revision = compact_revision;
-        differing = compare_keys_at(left, right, compact_revision, progress)?;
+    let mut compacted_start = differing.oldest_revision.filter(|_| compact_revision > 0);
+    if (1..common_revision).contains(&compact_revision) {
+        let at_compaction = compare_keys_at(left, right, compact_revision, progress)?;
+        compacted_start = at_compaction.oldest_revision;
+        if differing.count == 0 {
+            (keys_revision, differing) = (compact_revision, at_compaction);
+        }
     }
 
     if first_revision.is_none() && differing.count == 0 {
@@ -79,6 +96,7 @@ pub fn compare(
     }
     Ok(Some(Difference {
         first_revision,
+        compacted_start,
         compared_to: common_revision,
         keys_at: keys_revision,
         keys: differing.first_keys,
@@ -127,6 +145,8 @@ struct DifferingKeys {
     first_keys: Vec<Vec<u8>>,
     count: u64,
     metadata_differs: bool,
+    /// The oldest revision from which on one of the keys is known to differ.
+    oldest_revision: Option<i64>,
 }
 
 impl DifferingKeys {
@@ -137,6 +157,7 @@ impl DifferingKeys {
             first_keys: Vec::new(),
             count: 0,
             metadata_differs: false,
+            oldest_revision: None,
         }
     }
 
@@ -263,7 +284,16 @@ fn compare_keys_at(
     for pair in pair_sorted(left_keys, right_keys, |a, b| a.cmp(b)) {
         let (left_key, right_key) = pair?;
         let Some(key) = left_key.or(right_key) else { continue };
-        differing.add_if_different(key, left_view.get(key)?, right_view.get(key)?);
+        let (count, records) = (differing.count, (left_view.get(key)?, right_view.get(key)?));
+        differing.add_if_different(key, records.0, records.1);
+        if differing.count > count {
+            // The side that lacks the key may have deleted it at any time.
+            let since =
+                records.0.zip(records.1).map(|(a, b)| a.kv.mod_revision.max(b.kv.mod_revision));
+            let since = since.unwrap_or(revision).min(revision);
+            differing.oldest_revision =
+                Some(differing.oldest_revision.map_or(since, |it| it.min(since)));
+        }
     }
     Ok(differing)
 }

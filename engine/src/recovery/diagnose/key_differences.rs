@@ -90,9 +90,11 @@ fn describe_difference(
     }
 
     let message = format!(
-        "the db differs from the data rebuilt from its WAL. The differences start at revision {} \
+        "the db differs from the data rebuilt from its WAL. The differences start at {} \
          and affect {}: {}",
-        difference.first_revision.unwrap_or(last_revision),
+        difference
+            .describe_start()
+            .unwrap_or_else(|| format!("revision {last_revision} or earlier")),
         counted(difference.count, "key", "keys"),
         join_first_of_total(difference.count, &keys.descriptions)
     );

@@ -5,6 +5,7 @@ use std::{ops::ControlFlow, sync::Arc};
 use super::{
     ArchivePosition, ReplayGoal,
     position::{TimeWindow, TimedRevisions},
+    requests::{Applied, ArchivedRequest},
 };
 use crate::{
     base::{finding::Purpose, limits::Limits, progress::Progress, source::Source, time::Time},
@@ -96,6 +97,7 @@ impl ReplayStart {
             goal,
             position: self.position_at_base(goal, identity, state.keys().compact_revision()),
             revision_times: Vec::new(),
+            requests: options.job.wanted_key_history.is_some().then(Vec::new),
             last_clock_reading: Time::from_seconds(0),
         };
         let position = replayer.replay_to_goal(&mut state, options, progress)?;
@@ -139,6 +141,7 @@ impl ReplayStart {
             base_compact_revision,
             merged_key_history: None,
             revision_times: Arc::default(),
+            requests: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
             includes_all_commits_before: earliest_snapshot_time,
@@ -251,6 +254,7 @@ struct EntryReplayer<'s> {
     goal: ReplayGoal,
     position: ArchivePosition,
     revision_times: Vec<TimedRevisions>,
+    requests: Option<Vec<ArchivedRequest>>,
     /// The latest time that was read from the archiver's clock, without corrections.
     last_clock_reading: Time,
 }
@@ -289,7 +293,12 @@ impl EntryReplayer<'_> {
                 break;
             }
         }
-        Ok(ArchivePosition { revision_times: self.revision_times.into(), ..self.position })
+        let requests = self.requests.unwrap_or_default().into();
+        Ok(ArchivePosition {
+            revision_times: self.revision_times.into(),
+            requests,
+            ..self.position
+        })
     }
 
     /// Applies the new entries of `block`. Returns `Break` at the first entry that lies beyond the
@@ -366,13 +375,22 @@ impl EntryReplayer<'_> {
     ) -> Result<(), Error> {
         let decoded = Decoded::new(entry.kind, entry.data);
         let earlier_records = state.keys().new_records().len();
-        state
+        let outcome = state
             .apply(entry.index, entry.term, &decoded)
             .map_err(|error| self.start.replay_error(error))?;
 
         let revision = state.keys().revision();
-        if revision != self.position.revision {
+        let has_created_revision = revision != self.position.revision;
+        if has_created_revision {
             self.record_revision_time(revision, written);
+        }
+        if let Some(requests) = &mut self.requests {
+            let (index, term) = (entry.index, entry.term);
+            let is_refused = matches!(outcome, replay::Outcome::Refused(_));
+            let applied =
+                Applied { index, term, revision, has_created_revision, is_refused, written };
+            let request = ArchivedRequest::of(decoded, &applied, requests.last());
+            requests.extend(request);
         }
 
         if self.goal.time().is_some_and(|time| self.position.is_undated(written, time)) {

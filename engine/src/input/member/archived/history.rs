@@ -16,6 +16,7 @@ use super::{
     earlier::how_to_select_run,
     findings::warning,
     position::TimedRevisions,
+    requests::ArchivedRequest,
     runs::{first_base_facts, is_followed_by_restore},
 };
 use crate::{
@@ -99,6 +100,7 @@ pub(super) fn merge_key_history(
     let history_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
 
     position.revision_times = history_writer.revision_times.into();
+    position.requests = history_writer.requests.into();
     position.merged_key_history = Some(MergedKeyHistory {
         base_revision: first_start.base_snapshot.revision,
         base_received_at: first_start.snapshot_received_at(),
@@ -233,6 +235,7 @@ struct KeyHistoryWriter<'j> {
     /// The compacted revision of the first state, once that has been written.
     first_compact_revision: Option<i64>,
     revision_times: Vec<TimedRevisions>,
+    requests: Vec<ArchivedRequest>,
     remarks: &'j mut Vec<Finding>,
     progress: &'j dyn Progress,
 }
@@ -251,6 +254,7 @@ impl<'j> KeyHistoryWriter<'j> {
             last_written_timeline: None,
             first_compact_revision: None,
             revision_times: Vec::new(),
+            requests: Vec::new(),
             remarks,
             progress,
         }
@@ -368,6 +372,7 @@ impl<'j> KeyHistoryWriter<'j> {
 
         self.last_written_revision = self.last_written_revision.max(keyspace.current_revision());
         self.revision_times.extend_from_slice(&position.revision_times);
+        self.requests.extend_from_slice(&position.requests);
         state.check()
     }
 

@@ -23,6 +23,7 @@ mod goal;
 mod history;
 mod open;
 mod position;
+mod requests;
 mod run_log;
 mod runs;
 
@@ -34,4 +35,5 @@ pub use goal::Moment;
 pub(crate) use goal::ReplayGoal;
 pub(super) use open::open_point_in_time;
 pub(crate) use position::ArchivePosition;
+pub(crate) use requests::ArchivedContent;
 pub(crate) use run_log::{AppliedEntries, ArchivedWal};

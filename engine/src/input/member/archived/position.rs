@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use super::{Moment, changes::MergedKeyHistory, gap::UndatedWrites};
+use super::{Moment, changes::MergedKeyHistory, gap::UndatedWrites, requests::ArchivedRequest};
 use crate::{
     base::time::Time,
     input::{continuous::WalArchiverRun, datadir::RaftIdentity},
@@ -42,6 +42,8 @@ pub(crate) struct ArchivePosition {
     /// Set if the state has the changes of several bases.
     pub merged_key_history: Option<MergedKeyHistory>,
     pub(super) revision_times: Arc<Vec<TimedRevisions>>,
+    /// In the order of their revisions. They are only kept for a job that lists changes.
+    pub requests: Arc<Vec<ArchivedRequest>>,
     /// When its last entry was written, unless that is in the base.
     pub(super) last_entry_time: Option<TimeWindow>,
     /// When the next entry was written, if that was read.

@@ -1,11 +1,18 @@
 //! Lists the records of a WAL.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use super::{Line, Mark, MarkType, Record, TYPES, files::SegmentFiles, keys::written_keys, member};
 use crate::{
     base::parallel,
-    base::{finding::counted, progress::Silent, source::Access},
+    base::{
+        finding::counted,
+        progress::{Progress, Silent},
+        source::Access,
+    },
     error::{Cause, Error},
     formats::wal::{self, Behind, Gap, Log, LogEnd, LoggedEntry, Segment, Stretch},
     input::archive::Unpacking,
@@ -38,7 +45,7 @@ pub struct Options {
     pub tail: Option<usize>,
     /// Include only these types of records or requests, which must be in [`TYPES`]. Empty for all.
     pub types: Vec<String>,
-    /// Include only entries that touch a key with this prefix.
+    /// Include only entries that touch a key with this prefix, or end the lease of such a key.
     pub key_prefix: Option<Vec<u8>>,
     /// Whether to show passwords, password hashes and tokens, which are masked otherwise.
     pub passwords: bool,
@@ -63,6 +70,9 @@ pub struct Head {
     /// Why the db beside the WAL could not be read. It then proves no outcome, and does not show
     /// whether the WAL is complete.
     pub unused_db: Option<String>,
+    /// Whether [`Options::key_prefix`] may have left out the end of a lease, because the files do
+    /// not name all of its keys.
+    pub has_unnamed_lease_keys: bool,
 }
 
 /// Lists the records of a data dir, a member dir, a WAL dir or a segment file. Records after damage
@@ -79,21 +89,23 @@ pub fn wal<T: Send, S: Sink<T>>(
     render: impl Fn(Line) -> T + Sync,
     begin: impl FnOnce() -> S,
 ) -> Result<Long<Head, S>, Error> {
-    wal_with(path, &Unpacking::default(), options, render, begin)
+    wal_with(path, &Unpacking::default(), options, &Silent, render, begin)
 }
 
-/// Like [`wal()`], with the keys and the choices for a data dir in an archive.
+/// Like [`wal()`], with the keys and the choices for a data dir in an archive. `progress` can
+/// cancel it.
 ///
 /// # Errors
-/// As [`wal()`].
+/// As [`wal()`], and if the work was interrupted.
 pub fn wal_with<T: Send, S: Sink<T>>(
     path: &Path,
     unpacking: &Unpacking,
     options: &Options,
+    progress: &dyn Progress,
     render: impl Fn(Line) -> T + Sync,
     begin: impl FnOnce() -> S,
 ) -> Result<Long<Head, S>, Error> {
-    require_enough_memory(|| list_records(path, unpacking, options, render, begin))
+    require_enough_memory(|| list_records(path, unpacking, options, progress, render, begin))
 }
 
 /// Does the work of [`wal_with`]. A db that cannot be opened is no error: the records are then
@@ -102,6 +114,7 @@ fn list_records<T: Send, S: Sink<T>>(
     path: &Path,
     unpacking: &Unpacking,
     options: &Options,
+    progress: &dyn Progress,
     render: impl Fn(Line) -> T + Sync,
     begin: impl FnOnce() -> S,
 ) -> Result<Long<Head, S>, Error> {
@@ -123,7 +136,7 @@ fn list_records<T: Send, S: Sink<T>>(
 
     let (mut opened, mut unused_db) = (None, None);
     if !files.is_file {
-        match member::open(path, unpacking, options, &log) {
+        match member::open(path, unpacking, options, &log, progress) {
             Ok(member) => opened = Some(member),
             Err(_) if files.lacks_db => {}
             Err(reason) => unused_db = Some(reason),
@@ -132,18 +145,24 @@ fn list_records<T: Send, S: Sink<T>>(
     let (input, rejoined) =
         (opened.map(Input::from), log.behind.is_some().then(|| log.clone().rejoined()));
     let changes = match &input {
-        Some(input) => WalChanges::read(input, &Silent)?,
-        None => WalChanges::without_db(rejoined.as_ref().unwrap_or(&log), &segments, &Silent)?,
+        Some(input) => WalChanges::read(input, progress)?,
+        None => WalChanges::without_db(rejoined.as_ref().unwrap_or(&log), &segments, progress)?,
     };
 
-    let lister =
-        Lister { options, segments: &segments, effective: log.effective(), changes: &changes };
+    let lister = Lister {
+        options,
+        segments: &segments,
+        effective: log.effective(),
+        changes: &changes,
+        progress,
+        has_unnamed_lease_keys: AtomicBool::new(false),
+    };
     let (mut items, mut sink) = (log_items(&log, &segments), begin());
     let listed = match options.tail {
         Some(count) => lister.list(&mut lister.tail(items.collect(), count), &render, &mut sink),
         None => lister.list(&mut items, &render, &mut sink),
     };
-    listed.map_err(sink_error)?;
+    listed?;
 
     let head = Head {
         alone: files.lacks_db.then(|| log.summary().to_string()),
@@ -154,6 +173,7 @@ fn list_records<T: Send, S: Sink<T>>(
         },
         contradicts_db: changes.contradicts_db(),
         unused_db,
+        has_unnamed_lease_keys: lister.has_unnamed_lease_keys.into_inner(),
     };
     files.check()?;
     input.iter().try_for_each(Input::check)?;
@@ -205,6 +225,8 @@ struct Lister<'l, 'a> {
     /// later ones.
     effective: Vec<LoggedEntry<'a>>,
     changes: &'l WalChanges<'l>,
+    progress: &'l dyn Progress,
+    has_unnamed_lease_keys: AtomicBool,
 }
 
 impl<'a> Lister<'_, 'a> {
@@ -215,8 +237,9 @@ impl<'a> Lister<'_, 'a> {
         items: &mut impl Iterator<Item = Item<'a>>,
         render: &(impl Fn(Line) -> T + Sync),
         sink: &mut impl Sink<T>,
-    ) -> std::io::Result<()> {
+    ) -> Result<(), Error> {
         loop {
+            self.progress.go_on()?;
             let batch = next_batch(items);
             if batch.is_empty() {
                 return Ok(());
@@ -224,7 +247,7 @@ impl<'a> Lister<'_, 'a> {
             let lines: Vec<Vec<T>> = parallel::map_owned(batch.chunks(ITEMS_PER_TASK), |items| {
                 items.iter().filter_map(|item| self.line(item)).map(render).collect()
             });
-            lines.into_iter().flatten().try_for_each(|line| sink.push(line))?;
+            lines.into_iter().flatten().try_for_each(|line| sink.push(line)).map_err(sink_error)?;
         }
     }
 
@@ -244,9 +267,23 @@ impl<'a> Lister<'_, 'a> {
             Item::Record { record, segment, behind } => (record, *segment, *behind),
         };
         let segment = self.segments.get(usize::try_from(segment_number).ok()?)?;
+        let removes_wanted_key = || {
+            let writes = self.changes.at(segment_number, record.offset).map(|it| it.writes);
+            let prefix = self.options.key_prefix.as_deref().unwrap_or_default();
+            writes.iter().flatten().any(|write| {
+                self.has_unnamed_lease_keys.fetch_or(write.may_remove_others, Ordering::Relaxed);
+                write.removed.iter().any(|removed| removed.key.starts_with(prefix))
+            })
+        };
         // A stretch ends before the first record that cannot be decoded.
-        let mut described =
-            Record::of(record, segment.name, self.options, self.changes.processes()).ok()??;
+        let mut described = Record::of(
+            record,
+            segment.name,
+            self.options,
+            self.changes.processes(),
+            removes_wanted_key,
+        )
+        .ok()??;
         described.behind = behind;
         let Some(index) = described.entry_index() else { return Some(Line::Record(described)) };
 

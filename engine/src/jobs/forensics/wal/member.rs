@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::Options;
 use crate::{
-    base::progress::Silent,
+    base::progress::Progress,
     formats::wal::{Damage, Log},
     input::archive::Unpacking,
     input::member::{self, Opened},
@@ -21,6 +21,7 @@ pub(super) fn open(
     unpacking: &Unpacking,
     options: &Options,
     log: &Log<'_>,
+    progress: &dyn Progress,
 ) -> Result<Opened, String> {
     let reading = member::Options {
         unpacking: unpacking.clone(),
@@ -28,7 +29,7 @@ pub(super) fn open(
         depth: Depth::Small,
         ..member::Options::new(options.access)
     };
-    let opened = member::open(path, &reading, &Silent).map_err(|error| error.to_string())?;
+    let opened = member::open(path, &reading, progress).map_err(|error| error.to_string())?;
     let member_log = opened.raft_files().map(|files| files.as_log());
     if member_log.is_some_and(|member_log| {
         member_log.segments == log.segments && member_log.metadata == log.metadata

@@ -169,7 +169,8 @@ impl Mark {
 }
 
 impl Record {
-    /// Describes a record, or returns `None` if the options exclude it.
+    /// Describes a record, or returns `None` if the options exclude it. `removes_wanted_key` says
+    /// whether it ends a lease that has a key with the wanted prefix.
     ///
     /// # Errors
     /// If the checksum is right but the contents cannot be decoded, which servers refuse too.
@@ -178,6 +179,7 @@ impl Record {
         name: SegmentName,
         options: &Options,
         processes: &Processes,
+        removes_wanted_key: impl FnOnce() -> bool,
     ) -> Result<Option<Self>, wal::Error> {
         let payload = record.payload()?;
         let mut fields = Map::new();
@@ -216,7 +218,10 @@ impl Record {
                 let data = entry.data.as_deref().unwrap_or_default();
                 let decoded = Decoded::new(entry.r#type.unwrap_or_default(), data);
                 if let Some(prefix) = &options.key_prefix {
-                    matches_prefix = request::touches_prefix(&decoded, prefix);
+                    matches_prefix = match &decoded {
+                        Decoded::Request(it) if it.lease_revoke.is_some() => removes_wanted_key(),
+                        _ => request::touches_prefix(&decoded, prefix),
+                    };
                 }
                 process = EntryProposer::of(&decoded).id.and_then(|id| processes.of(id));
                 let described = request::describe(&decoded, options);

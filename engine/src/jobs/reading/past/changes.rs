@@ -1,12 +1,12 @@
 //! The changes of some keys in a WAL, and how they relate to the db.
 
-use super::{WalPeriod, collector::collect_changes};
+use super::{MergedChange, WalPeriod, collector::collect_changes};
 use crate::{
     base::progress::Progress,
     error::Error,
     input::{
         clock::Bounds,
-        member::{Opened, WalFacts},
+        member::{ArchivedContent, Opened, WalFacts},
         wal_changes::{Branch, Outcome, WalChanges},
     },
     jobs::Input,
@@ -110,9 +110,18 @@ pub(super) struct RevisionTime {
 
 /// The request that created a revision.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RevisionRequest<'a> {
+pub(super) struct RevisionRequest<'a> {
     pub(super) revision: i64,
     pub index: u64,
+    pub user: Option<&'a [u8]>,
+    pub revokes_lease: bool,
+}
+
+/// What is known about the request that made a change.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Origin<'a> {
+    /// Its raft index in a WAL.
+    pub index: Option<u64>,
     pub user: Option<&'a [u8]>,
     pub revokes_lease: bool,
 }
@@ -146,8 +155,19 @@ impl<'a> WalHistory<'a> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let wal = WalChanges::read_and_cache_extent(input, progress)?;
+        Self::of_requests(&wal, input, key_space, is_key_wanted, progress)
+    }
+
+    /// Like [`Self::read`], for a caller that has already read the `wal` of `input`.
+    pub(crate) fn of_requests(
+        wal: &WalChanges<'a>,
+        input: &Input,
+        key_space: &KeySpace<'_>,
+        is_key_wanted: &(dyn Fn(&'a [u8]) -> bool + Sync),
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
         let (mut history, first_entry) =
-            collect_changes(&wal, last_requested_index(input), is_key_wanted, progress)?;
+            collect_changes(wal, last_requested_index(input), is_key_wanted, progress)?;
         history.starts_from_empty_store = input.wal().is_some_and(WalFacts::can_rebuild_db);
 
         let is_db_intact = !input.has_holes();
@@ -238,10 +258,30 @@ impl<'a> WalHistory<'a> {
         }
     }
 
-    pub(crate) fn request_of_revision(&self, revision: i64) -> Option<&RevisionRequest<'a>> {
-        let position =
-            self.requests.binary_search_by_key(&revision, |request| request.revision).ok()?;
-        self.requests.get(position)
+    /// Returns what the WAL or the continuous archive of `input` shows about the request that made
+    /// `change`.
+    pub(crate) fn origin_of(&self, input: &'a Opened, change: &MergedChange<'_, 'a>) -> Origin<'a> {
+        if let Some(&WalChangeDetails { index, user, revokes_lease, .. }) = change.wal_details {
+            return Origin { index: Some(index), user, revokes_lease };
+        }
+        // In a salvaged db, a record may have the revision of another request.
+        if input.has_holes() {
+            return Origin::default();
+        }
+
+        let revision = change.record.key.revision.main;
+        if let Ok(position) = self.requests.binary_search_by_key(&revision, |it| it.revision) {
+            let RevisionRequest { index, user, revokes_lease, .. } = self.requests[position];
+            return Origin { index: Some(index), user, revokes_lease };
+        }
+        let archived =
+            input.position_in_wal_archive().and_then(|it| it.request_of_revision(revision));
+        Origin {
+            index: None,
+            user: archived.and_then(|request| request.user()),
+            revokes_lease: archived
+                .is_some_and(|it| matches!(it.content, ArchivedContent::LeaseEnd)),
+        }
     }
 
     /// The keys of the changes, each as often as it changed.

@@ -39,24 +39,9 @@ impl<'p, 'a> MergedChange<'p, 'a> {
 
         let db_bounds = db_bounds_of_revision(self.record.key.revision.main);
         match self.wal_details {
-            Some(wal_details) => {
-                intersect_time_bounds(db_bounds, wal_details.write_time).unwrap_or(db_bounds)
-            }
+            Some(wal_details) => db_bounds.intersect(wal_details.write_time).unwrap_or(db_bounds),
             None => db_bounds,
         }
-    }
-}
-
-/// Returns the times that both bounds allow, or `None` if they contradict each other.
-fn intersect_time_bounds(first: Bounds, second: Bounds) -> Option<Bounds> {
-    let not_before =
-        first.not_before.into_iter().chain(second.not_before).max_by_key(|bound| bound.time);
-    let not_after =
-        first.not_after.into_iter().chain(second.not_after).min_by_key(|bound| bound.time);
-
-    match (not_before, not_after) {
-        (Some(earliest), Some(latest)) if earliest.time > latest.time => None,
-        _ => Some(Bounds { not_before, not_after }),
     }
 }
 
@@ -66,8 +51,9 @@ pub(crate) struct ChangeMerger<'p, 'a> {
     wal_changes: &'p [PastChange<'a>],
     next_position: usize,
     is_also_in_db: Vec<bool>,
-    /// The single-key changes with a proven revision, by that revision and their key.
-    position_by_record: HashMap<(i64, &'a [u8]), usize>,
+    /// The single-key changes with a proven revision, by that revision, their key, and whether they
+    /// delete it. A transaction can put a key that its open-ended range deletes.
+    position_by_record: HashMap<(i64, &'a [u8], bool), usize>,
     last_position_by_key: HashMap<&'a [u8], usize>,
     is_db_damaged: bool,
 }
@@ -85,7 +71,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
             let is_revision_proven = revision > 0;
             let affects_single_key = change.wal_details.range_end.is_empty();
             if is_revision_proven && affects_single_key {
-                position_by_record.insert((revision, key), position);
+                position_by_record.insert((revision, key, change.record.key.tombstone), position);
             }
             last_position_by_key.insert(key, position);
         }
@@ -169,7 +155,9 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
 
         let key = db_record.kv.key;
         let revision = db_record.key.revision.main;
-        if let Some(&position) = self.position_by_record.get(&(revision, key)) {
+        if let Some(&position) =
+            self.position_by_record.get(&(revision, key, db_record.key.tombstone))
+        {
             *self.is_also_in_db.get_mut(position)? = true;
             return self.wal_changes.get(position).map(|change| &change.wal_details);
         }

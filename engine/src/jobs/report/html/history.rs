@@ -1,6 +1,6 @@
 //! Renders the section on writes over revisions.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::Duration};
 
 use maud::{Markup, html};
 
@@ -167,10 +167,16 @@ pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Markup {
     }
 }
 
-/// Formats the time at which a revision was written, to the second.
+/// Formats the time at which a revision was written, to the second. It is only a time if both
+/// bounds are close.
 fn write_time(clock: &Clock, revision: i64) -> Option<String> {
+    const PRECISION: Duration = Duration::from_secs(2);
     let Bounds { not_before, not_after, .. } = clock.written(revision);
-    not_before.or(not_after).map(|bound| format!("{:.0}", bound.time))
+    match (not_before.map(|it| it.time), not_after.map(|it| it.time)) {
+        (Some(from), Some(to)) if to.since(from) <= PRECISION => Some(format!("{from:.0}")),
+        (Some(from), _) => Some(format!("{from:.0} or later")),
+        (None, to) => to.map(|to| format!("{:.0} or earlier", to.plus(Duration::from_secs(1)))),
+    }
 }
 
 /// Appends a bar to an SVG path, unless it has no height. It fills 0.88 of its column's width.

@@ -36,6 +36,7 @@
 //! several inputs.
 
 mod checks;
+mod events;
 mod findings;
 mod head;
 mod history;

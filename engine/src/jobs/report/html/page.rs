@@ -10,7 +10,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    head,
+    events, head,
     scope::Scope,
     section::{Section, heading},
     several, text,
@@ -53,7 +53,13 @@ pub fn read(
 /// Returns the HTML page about all inputs of `report`. It is a single file that loads nothing and
 /// sends nothing.
 pub fn page(report: &Report<Section>) -> String {
-    let Report { answer, parts } = report;
+    let Report { answer, parts, events, commands } = report;
+    let events = match events {
+        Ok(events) => events::section(events, commands),
+        Err(why) => {
+            html! { p.lead { "The history cannot be read: " (text::untrusted(why.as_bytes())) } }
+        }
+    };
     match parts.as_slice() {
         [only] => {
             let title = text::untrusted_plain(only.path.display().to_string().as_bytes());
@@ -63,12 +69,13 @@ pub fn page(report: &Report<Section>) -> String {
                 @if super::verdict::lacks_majority(answer) {
                     p { b { "Cluster status: " (text::untrusted_plain(answer.summary.as_bytes())) "." } }
                 }
+                (events)
                 (head::next_steps(answer))
                 @if let Some(content) = content { (content) }
             };
             document(&title, &body)
         }
-        parts => document(&several::title(answer, parts), &several::body(answer, parts)),
+        parts => document(&several::title(answer, parts), &several::body(answer, parts, &events)),
     }
 }
 

@@ -105,13 +105,18 @@ fn topic_sections(
             (Some(file), Some(picture)) => pages::section(scope, file, picture, &marks),
             _ => html! {},
         };
+        // The layout of an intact file rarely matters to the reader.
+        let folded = |title: &str, part: Markup| match has_problems || part.0.is_empty() {
+            true => part,
+            false => html! { details.folded { summary { (title) } (part) } },
+        };
         parts.extend([
             ("space", "Space", space::space(scope, db)),
-            ("map", "Page map", map),
+            ("map", "Page map", folded("Page map", map)),
             ("history", "History", history::history(scope, db, &facts.clock)),
             ("keys", "Keys", keys::keys(scope, db)),
             ("member", "Members", member::member(scope, input, db)),
-            ("buckets", "Buckets", keys::buckets(scope, db)),
+            ("buckets", "Buckets", folded("Buckets", keys::buckets(scope, db))),
         ]);
     }
     parts.extend([

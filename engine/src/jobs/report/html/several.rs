@@ -43,10 +43,11 @@ pub fn title(answer: &Answer, parts: &[Part<Section>]) -> String {
 }
 
 /// Renders the page of several inputs, which are numbered from 1.
-pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
+pub fn body(answer: &Answer, parts: &[Part<Section>], events: &Markup) -> Markup {
     html! {
         h1 { (title(answer, parts)) }
         (Judgement::together(answer).render())
+        (events)
         (head::next_steps(answer))
         (cluster_section(answer))
         section #members {

@@ -301,7 +301,8 @@ pub struct DifferenceAnswer {
     pub path: String,
     /// The path it was compared with.
     pub compared_with: String,
-    /// The first revision with different records.
+    /// The oldest revision at which the paths are known to differ. A compaction may hide an
+    /// earlier one.
     pub first_revision: Option<i64>,
     /// The revision up to which the paths were compared.
     pub compared_to: i64,

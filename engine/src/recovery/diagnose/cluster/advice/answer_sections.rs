@@ -189,7 +189,7 @@ pub(super) fn key_difference_rows(
         rows.push(DifferenceAnswer {
             path: context.path(deviating),
             compared_with: context.path(reference),
-            first_revision: difference.first_revision,
+            first_revision: difference.oldest_revision(),
             compared_to: last_compared_revision,
             keys_differing: difference.count,
             keys: key_names(&difference.keys),

@@ -136,7 +136,8 @@ fn snapshot_age_findings(
     let describe_writes = |writes: &UnsharedWrites| {
         let UnsharedWrites { entries: revision_count, count: key_count, keys, .. } = writes;
         format!(
-            "{}: {}{}",
+            "{}{}: {}{}",
+            if writes.may_be_more { "at least " } else { "" },
             counted(*revision_count, "revision", "revisions"),
             counted(*key_count, "key", "keys"),
             key_list(*key_count, keys)

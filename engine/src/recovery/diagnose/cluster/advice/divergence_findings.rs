@@ -160,8 +160,8 @@ fn describe_difference(
 ) -> String {
     let mut text = format!("As of revision {}, ", difference.keys_at);
     text += &describe_differing_keys(difference);
-    if let Some(revision) = difference.first_revision {
-        text += &format!(", first at revision {revision}");
+    if let Some(start) = difference.describe_start() {
+        text += &format!(", first at {start}");
     }
 
     let describe_position = |input: InputIndex| {

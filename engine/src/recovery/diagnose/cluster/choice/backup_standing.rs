@@ -78,11 +78,9 @@ fn compare_backup(
     let mut writes_since_backup = None;
     // A higher revision alone does not prove further writes, so the ledger decides.
     if backup_revision > proposed_revision && !proposal.has_all_writes_of(backup) {
-        writes_only_in_backup =
-            Some(UnsharedWrites::writes_after_revision(backup_keys, proposed_revision)?);
+        writes_only_in_backup = Some(UnsharedWrites::writes_after(backup_keys, proposed_keys)?);
     } else if proposed_revision > backup_revision {
-        writes_since_backup =
-            Some(UnsharedWrites::writes_after_revision(proposed_keys, backup_revision)?);
+        writes_since_backup = Some(UnsharedWrites::writes_after(proposed_keys, backup_keys)?);
     }
 
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or

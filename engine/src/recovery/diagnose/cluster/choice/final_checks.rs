@@ -245,8 +245,12 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(UnsharedEntries
         );
         let entry_count = last_index.saturating_sub(first_index).saturating_add(1);
         let sample_of_keys = loss_check.keys.iter().map(|KeyName(key)| key.clone()).collect();
-        let missing_writes =
-            UnsharedWrites { entries: entry_count, keys: sample_of_keys, count: total_key_count };
+        let missing_writes = UnsharedWrites {
+            entries: entry_count,
+            may_be_more: false,
+            keys: sample_of_keys,
+            count: total_key_count,
+        };
         missing_ranges.push((entry_range, missing_writes));
     }
 

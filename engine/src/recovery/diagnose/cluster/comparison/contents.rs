@@ -9,6 +9,7 @@ use std::{
 use crate::recovery::diagnose::{Difference, compare, records};
 use crate::{
     base::progress::Progress,
+    base::progress::Silent,
     formats::{bolt::Bucket, pb::requestpb::KeyWrite, wal::Log},
     input::member::Opened,
     keyspace::mvcc::{Error, KeySpace, Record, View, is_readable_by_clients},
@@ -125,7 +126,7 @@ impl<'a> Content<'a> {
         let older_revision = self.space.current_revision();
         let last_compared_revision = newer.space.current_revision();
         let first_missing_revision = older_revision.saturating_add(1);
-        let missing_writes = UnsharedWrites::writes_after_revision(&newer.space, older_revision)?;
+        let missing_writes = UnsharedWrites::writes_after(&newer.space, &self.space)?;
 
         Ok(Difference {
             first_revision: Some(first_missing_revision),
@@ -342,6 +343,7 @@ fn difference_beyond_values(
 ) -> Difference {
     Difference {
         first_revision: None,
+        compacted_start: None,
         compared_to: last_compared_revision,
         keys_at: last_compared_revision,
         keys: listed_keys,
@@ -355,6 +357,8 @@ fn difference_beyond_values(
 pub struct UnsharedWrites {
     /// Number of raft entries, or of revisions for a snapshot file.
     pub entries: u64,
+    /// Whether that number is a lower bound.
+    pub may_be_more: bool,
     /// The first keys that it writes or deletes, in order.
     pub keys: Vec<Vec<u8>>,
     /// The total number of keys.
@@ -367,7 +371,8 @@ impl UnsharedWrites {
     /// most `MAX_LISTED_KEYS` are listed.
     fn summarize(entry_count: u64, keys: BTreeSet<Vec<u8>>) -> Self {
         let count = keys.len() as u64;
-        Self { entries: entry_count, keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(), count }
+        let keys = keys.into_iter().take(MAX_LISTED_KEYS).collect();
+        Self { entries: entry_count, may_be_more: false, keys, count }
     }
 
     /// Summarizes what is lost without the WAL entries in `raft_indexes`: the keys
@@ -421,15 +426,16 @@ impl UnsharedWrites {
         Ok(Some(Self::summarize(entry_indexes.len() as u64, changed_keys)))
     }
 
-    /// Summarizes the changes in `key_space` after `after_revision`, which a db at that revision
-    /// lacks: the number of revisions, and the keys that they put or delete.
+    /// Summarizes the changes in `key_space` that the `older` one lacks: the number of revisions,
+    /// and the keys that they put or delete. Compacted keys count if the two differ in them.
     ///
     /// # Errors
     /// If a page or record is damaged.
-    pub(crate) fn writes_after_revision(
+    pub(crate) fn writes_after(
         key_space: &KeySpace<'_>,
-        after_revision: i64,
+        older: &KeySpace<'_>,
     ) -> Result<Self, Error> {
+        let (after_revision, mut last_bump) = (older.current_revision(), None);
         let first_record_key =
             Revision { main: after_revision.max(0).saturating_add(1), sub: 0 }.encode();
         let mut changed_keys = BTreeSet::new();
@@ -444,12 +450,22 @@ impl UnsharedWrites {
             let record = Record::decode(&item)?;
             later_revisions.insert(record.key.revision.main);
             // A restore raises the revision by writing a record with an empty key.
-            let is_revision_bump_marker = !is_readable_by_clients(record.kv.key);
-            if !is_revision_bump_marker {
+            if is_readable_by_clients(record.kv.key) {
                 changed_keys.insert(record.kv.key.to_vec());
+            } else {
+                last_bump = Some(record.key.revision.main);
             }
         }
 
-        Ok(Self::summarize(later_revisions.len() as u64, changed_keys))
+        if key_space.compact_revision() > after_revision {
+            let (old, new) = (View::latest(older, &Silent)?, View::latest(key_space, &Silent)?);
+            let is_deleted = |key: &&&[u8]| new.all_keys().binary_search(key).is_err();
+            changed_keys.extend(old.all_keys().iter().filter(is_deleted).map(|key| key.to_vec()));
+        }
+        // A bump skips revisions, so before it only those with a record are known.
+        let counted_from = last_bump.unwrap_or(after_revision);
+        let count = later_revisions.range(..=counted_from).count() as u64
+            + key_space.current_revision().saturating_sub(counted_from).max(0).unsigned_abs();
+        Ok(Self { may_be_more: last_bump.is_some(), ..Self::summarize(count, changed_keys) })
     }
 }

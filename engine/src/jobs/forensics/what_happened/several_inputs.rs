@@ -1,0 +1,225 @@
+//! Runs the job: examines each input, compares the inputs, and lists each event once.
+
+use std::{
+    cmp::Reverse,
+    mem::discriminant,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    Answer, Event, EventKind, Keys, Options,
+    candidate::{Candidate, weight_of},
+    history::Position,
+    one_input::{Examined, event, examine, unreadable},
+};
+use crate::{
+    base::{
+        finding::{Code, Integrity},
+        progress::Progress,
+    },
+    error::Error,
+    input::member::{self, InputKind},
+    jobs::{
+        PlainWords,
+        backup::catalog::{Depth, Shelf},
+        doctor::doctor,
+        refuse_moment,
+    },
+    recovery::diagnose::cluster,
+};
+
+/// A group must lose this many keys between two backups, and half of its keys.
+const MIN_LOST_KEYS: u64 = 8;
+
+/// Lists the events in the history of `paths`, which are data dirs, backups, directories of backups
+/// or continuous archives. It reads all of each WAL, and what is left of a damaged db. Damage is an
+/// event, and so is an input among several that cannot be read.
+///
+/// # Errors
+/// If no input can be read, or the work was interrupted.
+pub fn what_happened(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Answer, Error> {
+    refuse_moment(&options.reading)?;
+    let mut inputs = Vec::new();
+    for path in paths {
+        inputs.extend(inputs_at(path, &options.reading, progress)?);
+    }
+    let examined = examine_all(&inputs, options, progress)?;
+
+    let with_wal = examined.iter().filter(|input| input.covered.wal_end.is_some());
+    let members = Vec::from_iter(with_wal.map(|input| input.covered.path.clone()));
+    let comparison = (members.len() > 1)
+        .then(|| doctor(&members, &[], &options.reading, progress, &PlainWords))
+        .transpose()?;
+    Ok(combine(examined, comparison.as_ref(), options))
+}
+
+/// Like [`what_happened`], for a caller that already has the `diagnosis` of `paths`.
+pub(crate) fn what_happened_given(
+    diagnosis: &cluster::Answer,
+    paths: &[PathBuf],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Answer, Error> {
+    let options = Options { reading: reading.clone(), ..Options::default() };
+    Ok(combine(examine_all(paths, &options, progress)?, Some(diagnosis), &options))
+}
+
+/// Returns the inputs in a directory of backups, or else `path` itself.
+fn inputs_at(
+    path: &Path,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Vec<PathBuf>, Error> {
+    let mut inputs = Vec::new();
+    if InputKind::is_plain_directory(path, reading) {
+        let Shelf { items, archives, .. } = Shelf::of(path, Depth::Everything, reading, progress)?;
+        inputs.extend(items.into_iter().map(|item| item.file.path).chain(archives));
+    }
+    Ok(if inputs.is_empty() { vec![path.to_owned()] } else { inputs })
+}
+
+fn examine_all(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Vec<Examined>, Error> {
+    let (mut examined, mut errors) = (Vec::new(), Vec::new());
+    for path in paths {
+        examined.push(examine(path, options, progress).unwrap_or_else(|error| {
+            let input = unreadable(path, error.cause().to_string());
+            errors.push(error);
+            input
+        }));
+        progress.go_on()?;
+    }
+    match errors.len() == paths.len() {
+        true => errors.into_iter().next().map_or(Ok(examined), Err),
+        false => Ok(examined),
+    }
+}
+
+fn combine(
+    mut examined: Vec<Examined>,
+    comparison: Option<&cluster::Answer>,
+    options: &Options,
+) -> Answer {
+    let mut events = fewer_keys(&examined);
+    events.extend(comparison.into_iter().flat_map(|it| divergences(it, &examined)));
+    let is_damage = |event: &Event| {
+        matches!(event.kind, EventKind::Damage { .. } | EventKind::Divergence { .. })
+    };
+
+    // A WAL names the users, and a longer history knows better what is routine.
+    let mut best_first = Vec::from_iter(examined.iter_mut());
+    best_first.sort_by_key(|it| {
+        Reverse((it.covered.wal_end.is_some(), it.revision.saturating_sub(it.revision_before)))
+    });
+    for input in best_first {
+        let mut own = std::mem::take(&mut input.events);
+        own.retain(|event| is_damage(event) || !events.iter().any(|it| is_same(it, event)));
+        events.append(&mut own);
+    }
+
+    let worst = examined.iter().map(|input| input.covered.state.integrity()).max();
+    let has_damage = events.iter().any(is_damage);
+    let integrity = match worst.unwrap_or_default() {
+        worst if worst.is_intact() && has_damage => Integrity::Incomplete,
+        worst => worst,
+    };
+    events.retain(|event| {
+        let time = event.span.time;
+        options.since.zip(time.not_after).is_none_or(|(since, end)| end.time >= since)
+            && options.until.zip(time.not_before).is_none_or(|(until, start)| start.time <= until)
+    });
+    events.sort_by_key(|event| (event.revisions_reached.0, event.span.first_entry));
+    Answer { integrity, inputs: examined.into_iter().map(|it| it.covered).collect(), events }
+}
+
+/// Whether two inputs show the same event.
+fn is_same(one: &Event, other: &Event) -> bool {
+    let ((first, last), (other_first, other_last)) =
+        (one.revisions_reached, other.revisions_reached);
+    let have_same_subject = match (&one.kind, &other.kind, &one.changes, &other.changes) {
+        (EventKind::Restore { restore }, EventKind::Restore { restore: other }, ..) => {
+            return restore.bumped_to == other.bumped_to;
+        }
+        (EventKind::Compactions { .. }, EventKind::Compactions { .. }, ..) => true,
+        (own, other_kind, Some(changes), Some(others)) => {
+            // Only a WAL shows that a lease has ended.
+            let is_deletion =
+                |it| matches!(it, &(EventKind::Deletion { .. } | EventKind::LeaseEnd));
+            (discriminant(own) == discriminant(other_kind)
+                || is_deletion(own) && is_deletion(other_kind))
+                && changes.keys.overlaps(&others.keys)
+        }
+        (own, other, ..) => own == other,
+    };
+    have_same_subject && first <= other_last && other_first <= last
+}
+
+fn divergences(comparison: &cluster::Answer, examined: &[Examined]) -> Vec<Event> {
+    let has_diverged = comparison
+        .findings
+        .iter()
+        .chain(comparison.members.iter().flat_map(|member| &member.findings))
+        .any(|finding| matches!(finding.code, Code::ContentDiffers | Code::ContentUndecided));
+    let mut differences = Vec::from_iter(comparison.differences.iter().filter(|_| has_diverged));
+    differences.dedup_by_key(|difference| &difference.path);
+    let events = differences.into_iter().filter_map(|difference| {
+        let is_named = |it: &&Examined| it.covered.path.display().to_string() == difference.path;
+        let reached = difference.first_revision.unwrap_or(difference.compared_to);
+        let kind = EventKind::Divergence {
+            compared_with: difference.compared_with.clone(),
+            differs_by_revision: reached,
+            keys_differing: difference.keys_differing,
+            keys: difference.keys.clone(),
+        };
+        let position = Position { reached, ..Position::default() };
+        let candidate = Candidate { span: Some((position, position)), ..Candidate::new(kind, 390) };
+        event(candidate, None, &examined.iter().find(is_named)?.covered)
+    });
+    events.collect()
+}
+
+/// Compares the keys of each input with those of the one before it, if a compaction has removed
+/// the history between them.
+fn fewer_keys(examined: &[Examined]) -> Vec<Event> {
+    let mut in_order = Vec::from_iter(examined.iter().filter(|it| !it.key_counts.is_empty()));
+    in_order.sort_by_key(|input| input.revision);
+    let mut events = Vec::new();
+    for [earlier, later] in in_order.array_windows().filter(|[a, b]| a.revision < b.revision_before)
+    {
+        let losses = earlier.key_counts.iter().map(|(keys, before)| {
+            (keys, *before, later.key_counts.get(keys).copied().unwrap_or_default())
+        });
+        let mut losses =
+            Vec::from_iter(losses.filter(|(_, before, after)| {
+                *before >= after + MIN_LOST_KEYS && *before >= 2 * after
+            }));
+        losses.sort_by_key(|(keys, before, after)| Reverse((before - after, keys.specificity())));
+
+        let mut listed: Vec<&Keys> = Vec::new();
+        for (keys, before, after) in losses.into_iter().take(1000) {
+            let is_shown =
+                later.events.iter().flat_map(|it| &it.changes).any(|changes| {
+                    changes.keys.overlaps(keys) && changes.deletions >= before - after
+                });
+            if is_shown || listed.iter().any(|other| other.overlaps(keys)) {
+                continue;
+            }
+            listed.push(keys);
+            let earlier_path = earlier.covered.path.clone();
+            let kind =
+                EventKind::FewerKeys { keys: keys.clone(), earlier: earlier_path, before, after };
+            let position = |reached| Position { reached, ..Position::default() };
+            let span = Some((position(earlier.revision), position(later.revision)));
+            let candidate = Candidate::new(kind, weight_of((before - after) as f32));
+            events.extend(event(Candidate { span, ..candidate }, None, &later.covered));
+        }
+    }
+    events
+}

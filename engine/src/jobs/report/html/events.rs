@@ -1,0 +1,97 @@
+//! Renders the section on what happened: the events in order, each with its place in time.
+
+use maud::{Markup, html};
+
+use super::text::{count_of, path};
+use crate::{
+    base::{text::visible, time::Time},
+    jobs::what_happened::{Answer, Event},
+};
+
+/// Maximum number of events to list, the most important ones.
+const MAX_EVENTS: usize = 40;
+/// The least width of a bar, as a share of the axis.
+const MIN_BAR: f64 = 0.006;
+
+/// Renders the events. `commands` has the command line for each of them.
+pub fn section(answer: &Answer, commands: &[Option<String>]) -> Markup {
+    let all = answer.events.iter().zip(commands);
+    let (mut unusual, routine): (Vec<_>, Vec<_>) = all.partition(|(event, _)| event.stands_out);
+    let count = unusual.len();
+    let mut weights = Vec::from_iter(unusual.iter().map(|(event, _)| event.weight));
+    weights.sort_unstable_by(|a, b| b.cmp(a));
+    unusual.retain(|(event, _)| weights.get(MAX_EVENTS).is_none_or(|next| event.weight >= *next));
+    unusual.truncate(MAX_EVENTS);
+
+    let axis = Axis::of(answer);
+    let has_several = answer.inputs.len() > 1;
+    let list = |events: &[(&Event, &Option<String>)]| {
+        html! { ol.events { @for (event, command) in events { (item(event, command.as_deref(), axis)) } } }
+    };
+    html! {
+        section #events {
+            h2 { "What happened" }
+            p.lead {
+                @if count == 0 { "Nothing stands out" } @else { (count_of(count as u64, "event stands", "events stand")) " out" }
+                @for (number, input) in answer.inputs.iter().enumerate() {
+                    @if number > 0 { ", and" }
+                    " in " bdi { (input) } @if has_several { " of " (path(&input.path)) }
+                }
+                ". "
+                @if count > unusual.len() { "These are the " (unusual.len()) " most important ones. " }
+                @if axis.is_some() && count > 0 { "Each bar shows the period within which its event happened." }
+            }
+            @if count > 0 {
+                @if let Some(Axis { start, end }) = axis {
+                    div.axis { span { (format!("{start:.0}")) } span { (format!("{end:.0}")) } }
+                }
+                (list(&unusual))
+            }
+            @if !routine.is_empty() {
+                details {
+                    summary { (count_of(routine.len() as u64, "routine event", "routine events")) }
+                    (list(routine.get(..MAX_EVENTS).unwrap_or(&routine)))
+                }
+            }
+        }
+    }
+}
+
+fn item(event: &Event, command: Option<&str>, axis: Option<Axis>) -> Markup {
+    let circumstances = event.circumstances();
+    html! {
+        li {
+            @if let Some(style) = axis.and_then(|axis| axis.bar(event)) { div.when { i style=(style) {} } }
+            p { @if let Some(place) = event.place() { b { (place) ": " } } bdi { (event) } }
+            @if !circumstances.is_empty() { p.soft { bdi { (circumstances) } } }
+            @if let Some(command) = command { code.key { (visible(command.as_bytes())) } }
+        }
+    }
+}
+
+/// A linear axis of time. It only exists if the files bound the history on both sides.
+#[derive(Clone, Copy)]
+struct Axis {
+    start: Time,
+    end: Time,
+}
+
+impl Axis {
+    fn of(answer: &Answer) -> Option<Self> {
+        let times = answer.inputs.iter().map(|input| input.span.time);
+        let times = times.chain(answer.events.iter().map(|event| event.span.time));
+        let start = times.clone().filter_map(|it| Some(it.not_before?.time)).min()?;
+        let end = times.filter_map(|it| Some(it.not_after?.time)).max()?;
+        (start < end).then_some(Self { start, end })
+    }
+
+    /// Returns the style of the bar of `event`, or `None` unless its time has both bounds.
+    fn bar(self, event: &Event) -> Option<String> {
+        let share =
+            |time: Time| time.since(self.start).div_duration_f64(self.end.since(self.start));
+        let (from, to) = event.span.time.not_before.zip(event.span.time.not_after)?;
+        let width = (share(to.time) - share(from.time)).clamp(MIN_BAR, 1.0);
+        let left = share(from.time).min(1.0 - width);
+        Some(format!("margin-left:{:.2}%;width:{:.2}%", 100.0 * left, 100.0 * width))
+    }
+}
