@@ -78,6 +78,9 @@ pub(crate) struct JobState {
     pub wanted_key_history: Option<WantedChanges>,
     /// Whether the job searches the WAL for changes that the db no longer has.
     pub searches_wal_history: bool,
+    /// Whether the job itself compares the records with a complete WAL, so that no db is rebuilt
+    /// from that WAL for a comparison.
+    pub compares_records_itself: bool,
     /// What the job needs of a compressed or packed backup.
     pub needed_content: NeededContent,
     /// The records of a member's db whose values are replaced before the WAL is applied.

@@ -225,7 +225,7 @@ impl<'a> WalChanges<'a> {
 
     /// The revision that the entry at `position` created, if the revision is proven and the entry
     /// is committed.
-    pub(super) fn committed_revision(&self, position: usize) -> Option<i64> {
+    pub(crate) fn committed_revision(&self, position: usize) -> Option<i64> {
         let is_committed = self.entries.commitment[position] == Commitment::Committed;
         self.proofs.revision(position).filter(|_| is_committed)
     }

@@ -113,6 +113,9 @@ pub fn against_log(
     let outcome = if is_wal_damaged {
         compare_with_damaged_wal(opened, options, progress)?
     } else if wal.can_rebuild_db() {
+        if options.job.compares_records_itself {
+            return Ok(None);
+        }
         compare_with_complete_wal(opened, replay, options, progress)?
     } else {
         check_logged_writes(opened, replay)?

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{Event, Span};
+use super::{Event, Member, Span};
 use crate::{
     base::{finding::Integrity, time::Time},
-    input::member,
+    input::{clock::Bounds, member},
     jobs::{StateRead, reading::json},
 };
 
@@ -44,11 +44,17 @@ pub struct Covered {
     /// The input.
     #[serde(serialize_with = "json::path")]
     pub path: PathBuf,
+    /// The member that owns its WAL.
+    pub member: Option<Member>,
     /// What limits the history.
     pub scope: Scope,
     /// The revisions, entries and times of that history.
     #[serde(flatten)]
     pub span: Span,
+    /// When its first change or entry was written.
+    pub first_written: Bounds,
+    /// When its last one was written.
+    pub last_written: Bounds,
     /// How the WAL ends; `None` without a WAL.
     pub wal_end: Option<WalEnd>,
     /// When the last segment of the WAL was modified, if the file times are plausible.

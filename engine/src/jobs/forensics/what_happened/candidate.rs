@@ -85,10 +85,13 @@ impl Candidate {
         let is_cause = match (&self.kind, &other.kind) {
             (NamespaceDeletion { .. } | DefinitionDeletion { .. }, Deletion { .. })
             | (Conflict { .. }, FrequentWrites) => true,
-            (Alarm { .. }, FrequentWrites | Growth | LargeValues)
-            | (LargeValues | Growth, FrequentWrites)
-            | (LargeValues, Growth) => self.stands_out,
-            (Deletion { .. } | FrequentWrites | Growth | LargeValues | Turnover, kind) => {
+            (Alarm { .. }, FrequentWrites | Growth | LargeValues { .. })
+            | (LargeValues { .. } | Growth, FrequentWrites)
+            | (LargeValues { .. }, Growth)
+            | (NamespaceDeletion { .. } | DefinitionDeletion { .. } | Deletion { .. }, Turnover) => {
+                self.stands_out
+            }
+            (Deletion { .. } | FrequentWrites | Growth | LargeValues { .. } | Turnover, kind) => {
                 discriminant(&self.kind) == discriminant(kind)
                     && (self.stands_out || !other.stands_out)
             }

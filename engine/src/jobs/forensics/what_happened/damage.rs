@@ -7,13 +7,16 @@ use crate::{
     base::{
         finding::{Finding, Severity},
         limits::Limits,
+        progress::Progress,
     },
+    error::Error,
     formats::bolt::Bucket,
-    jobs::{Input, StateRead},
+    input::member,
+    jobs::{Input, StateRead, backup::verify::run_checks_after_db},
     keyspace::{
         mvcc::{KeyName, Record},
         schema::{Store, bucket},
-        snapshot::Image,
+        snapshot::{Image, Verification},
     },
 };
 
@@ -75,6 +78,21 @@ impl<'a> AffectedKeys<'a> {
         let keys = || self.since_compaction.union(&self.at_compaction);
         (keys().count() as u64, keys().take(MAX_LISTED_KEYS).map(|key| (*key).into()).collect())
     }
+}
+
+/// Returns the damage that a verification finds in the other files of a member whose db is intact.
+pub(super) fn damage_beside_db(
+    input: &Input,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, Error> {
+    if input.member_files().is_none() || input.is_salvaged() || input.is_backup_series() {
+        return Ok(Vec::new());
+    }
+    let mut findings =
+        run_checks_after_db(input, Verification::default(), reading, progress)?.findings;
+    findings.retain(|finding| finding.severity == Severity::Damage);
+    Ok(findings)
 }
 
 /// Returns the damage of an input that was read as `state`, if it has any.

@@ -18,7 +18,7 @@ use crate::{
 
 /// Limits on what one sentence lists.
 const MAX_LISTED: usize = 3;
-const MAX_STEPS: usize = 6;
+const MAX_STEPS: usize = 5;
 const MAX_NAME_BYTES: usize = 200;
 
 impl fmt::Display for Event {
@@ -37,12 +37,19 @@ impl Event {
         let Span { first_revision, last_revision, first_entry, last_entry, .. } = self.span;
         let revisions = first_revision.zip(last_revision);
         let entries = first_entry.zip(last_entry).map(|ends| range("entry", "entries", ends));
-        let is_between_revisions =
-            matches!(self.kind, EventKind::FewerKeys { .. } | EventKind::Divergence { .. });
+        let is_comparison = matches!(
+            self.kind,
+            EventKind::FewerKeys { .. } | EventKind::Divergence { .. } | EventKind::Restore { .. }
+        );
         let after = Some(self.revisions_reached.0).filter(|it| (2..i64::MAX).contains(it));
-        let after = after.filter(|_| !is_between_revisions && self.span.time.not_before.is_some());
-        let after = after.map(|revision| format!("after revision {revision}"));
-        revisions.map(|ends| range("revision", "revisions", ends)).or(entries).or(after)
+        let after = after.filter(|_| !is_comparison && first_revision.is_none());
+        let parts =
+            entries.into_iter().chain(after.map(|revision| format!("after revision {revision}")));
+        let place = revisions.map_or_else(
+            || Vec::from_iter(parts).join(", "),
+            |ends| range("revision", "revisions", ends),
+        );
+        (!place.is_empty()).then_some(place)
     }
 
     /// Says who caused it and when, as far as the files show it. The result may be empty.
@@ -117,10 +124,16 @@ impl Event {
                 let finding = visible(finding.as_bytes());
                 format!("{} is not intact: {finding}{}", shown(&path), affected.unwrap_or_default())
             }
-            (Divergence { compared_with, differs_by_revision, keys_differing, keys }, _) => {
+            (
+                Divergence { member, compared_with, differs_by_revision, keys_differing, keys },
+                _,
+            ) => {
                 format!(
                     "{} differs from {} since revision {differs_by_revision} or earlier, in {} ({})",
-                    shown(&path),
+                    member.as_ref().map_or_else(
+                        || shown(&path),
+                        |it| format!("the member {it} in {}", shown(&path))
+                    ),
                     shown(compared_with),
                     counted(*keys_differing, "key", "keys"),
                     key_list(*keys_differing, keys)
@@ -146,7 +159,22 @@ impl Event {
                     let (keys, users, place) = (&it.keys, by(&it.users), place.unwrap_or_default());
                     format!("; while that access lasted: {count} to {keys}{users}{place}")
                 });
-                sequence(steps) + &writes.unwrap_or_default()
+                // A long list mostly creates users and roles, which its other steps name too.
+                let is_named_anyway = |step: &&AccessChange| {
+                    steps.len() > MAX_STEPS
+                        && matches!(
+                            step,
+                            AccessChange::UserAdd { .. } | AccessChange::RoleAdd { .. }
+                        )
+                };
+                let is_switch = |step: &&AccessChange| {
+                    matches!(step, AccessChange::AuthEnable | AccessChange::AuthDisable)
+                };
+                let mut listed = Vec::from_iter(steps.iter());
+                if steps.len() > MAX_STEPS {
+                    listed.sort_by_key(|step| (!is_switch(step), is_named_anyway(step)));
+                }
+                sequence(&listed) + &writes.unwrap_or_default()
             }
             (Refusals { count, keys }, _) => {
                 format!("etcd refused {count} requests to change {keys}")
@@ -230,11 +258,21 @@ impl Changes {
                     size(self.bytes)
                 )
             }
-            EventKind::LargeValues => format!(
-                "{} of up to {} went to {keys}",
-                self.count(*puts, "value", "values"),
-                size(self.largest_value)
-            ),
+            EventKind::LargeValues { count } => {
+                let doubt = if self.unproven > 0 {
+                    "may have been"
+                } else if *count == 1 {
+                    "was"
+                } else {
+                    "were"
+                };
+                let values = if *count == 1 {
+                    "a value of".to_owned()
+                } else {
+                    format!("{count} large values of up to")
+                };
+                format!("{values} {} {doubt} written to {keys}", size(self.largest_value))
+            }
             EventKind::Binding { role, subjects } => format!(
                 "{keys}, which gives the role {} to {}, was {}",
                 shown(role),
@@ -256,7 +294,7 @@ impl Changes {
                         self.count(*puts, "write", "writes")
                     ),
                     _ => format!(
-                        "{bound}{count} {} were created, and {deletions} deleted",
+                        "{bound}{count} {} were created, and {bound}{deletions} deleted",
                         keys.noun(count)
                     ),
                 }
@@ -287,7 +325,7 @@ impl Changes {
         joined_with_and(&Vec::from_iter(verbs.into_iter().flatten()))
     }
 
-    /// Lists the groups that have lost the most keys, unless each has lost only one.
+    /// Lists the groups that have lost the most keys, unless each has lost only a few.
     fn deleted_parts(&self) -> Option<String> {
         let is_namespace = |keys: &Keys| keys.short_resource() == Some("namespaces");
         let parts = self.parts.iter().filter(|it| it.deletions > 0 && !is_namespace(&it.keys));
@@ -295,12 +333,17 @@ impl Changes {
             (Keys::Objects { namespace: Some(_), .. }, keys) => {
                 format!("{} {}", part.deletions, shown(keys.short_resource().unwrap_or_default()))
             }
+            (
+                Keys::Objects { resource: Some(_), .. },
+                Keys::Objects { namespace: Some(it), .. },
+            ) => format!("{} in {}", part.deletions, shown(it)),
             (_, Keys::Prefix(prefix)) => format!("{} under {}", part.deletions, shown(prefix)),
             (_, keys) => format!("{} {}", part.deletions, keys.noun(part.deletions)),
         }));
         let more = if parts.len() > MAX_LISTED { ", …" } else { "" };
         let listed = parts.get(..MAX_LISTED).unwrap_or(&parts).join(", ");
-        (self.parts.first()?.deletions > 1).then(|| listed + more)
+        let most = self.parts.first()?.deletions;
+        (most > 1 && most * 6 >= self.deletions).then(|| listed + more)
     }
 }
 
@@ -310,7 +353,8 @@ fn removal(kind: &str, name: &str, is_finished: bool, changes: Option<(&Changes,
     let state = if is_finished { "was deleted" } else { "began to terminate" };
     let content = changes.filter(|(it, own)| it.deletions > *own).map(|(it, own)| {
         let parts = it.deleted_parts().map(|parts| format!(" ({parts})")).unwrap_or_default();
-        format!(", and lost {}{parts}", it.count(it.deletions - own, "object", "objects"))
+        let link = if is_finished { "with" } else { "and has lost" };
+        format!(" {link} {}{parts}", it.count(it.deletions - own, "object", "objects"))
     });
     format!("the {kind} {} {state}{}", shown(name), content.unwrap_or_default())
 }
@@ -418,7 +462,7 @@ impl fmt::Display for AccessChange {
 /// Says which part of the history the input covers, such as "revisions 2 to 40 (the whole WAL)".
 impl fmt::Display for Covered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Span { first_revision, last_revision, first_entry, last_entry, time } = self.span;
+        let Span { first_revision, last_revision, first_entry, last_entry, .. } = self.span;
         let revisions =
             first_revision.zip(last_revision).map(|it| range("revision", "revisions", it));
         let entries = first_entry.zip(last_entry).map(|ends| range("entry", "entries", ends));
@@ -430,13 +474,28 @@ impl fmt::Display for Covered {
             Scope::CompactedDb => "no WAL, so only the changes of keys since the last compaction",
             Scope::Unreadable => return f.write_str("an unreadable input"),
         };
-        let place = revisions.or(entries).unwrap_or_else(|| "an empty history".to_owned());
-        let time = period(time).map(|period| format!("; {period}")).unwrap_or_default();
+        let place = revisions.or(entries).unwrap_or_else(|| "a history without changes".to_owned());
+        let time = self.period().map(|period| format!("; {period}")).unwrap_or_default();
         write!(f, "{place} ({scope}{time})")
     }
 }
 
 impl Covered {
+    /// Says when the history begins and ends. An end without an outer bound has its inner one.
+    fn period(&self) -> Option<String> {
+        let Bounds { not_before, not_after } = self.span.time;
+        let start = not_before.or(self.first_written.not_after).map(|it| it.time.whole());
+        let end = not_after.or(self.last_written.not_before).map(|it| it.time.whole());
+        match start.zip(end) {
+            Some((start, end)) if start < end && not_before.and(not_after).is_none() => {
+                let earlier = if not_before.is_none() { " or earlier" } else { "" };
+                let later = if not_after.is_none() { " or later" } else { "" };
+                Some(format!("from {}{earlier} to {}{later}", utc(start), utc(end)))
+            }
+            _ => period(self.span.time),
+        }
+    }
+
     /// Returns a sentence about the end of the WAL, or `None` without a WAL.
     pub fn describe_wal_end(&self) -> Option<String> {
         let end = match self.wal_end? {
@@ -498,9 +557,7 @@ fn percent(part: u64, total: u64) -> String {
 fn sequence(steps: &[impl ToString]) -> String {
     let mut listed = Vec::from_iter(steps.iter().take(MAX_STEPS).map(ToString::to_string));
     let more = steps.len() - listed.len();
-    listed.extend(
-        (more > 0).then(|| counted(more as u64, "more change followed", "more changes followed")),
-    );
+    listed.extend((more > 0).then(|| counted(more as u64, "other change", "other changes")));
     listed.join("; ")
 }
 

@@ -109,8 +109,18 @@ fn view_of(event: &Event) -> Option<View> {
             entries(&["alarm"]).or((!was_disarmed).then_some(View::Alarms))
         }
         Access { steps } => {
-            let types = BTreeSet::from_iter(steps.iter().map(entry_type));
-            entries(&Vec::from_iter(types)).or_else(|| changes_of(event))
+            let types = Vec::from_iter(BTreeSet::from_iter(steps.iter().map(entry_type)));
+            let Some(changes) = &event.changes else { return entries(&types) };
+            // If the entries are few, they show the writes too.
+            let last = event.span.last_entry.max(changes.span.last_entry);
+            let few = event.span.first_entry.zip(last).filter(|(from, to)| to - from.min(to) < 300);
+            let all = few.map(|(from, to)| View::Entries {
+                from,
+                to,
+                types: Vec::new(),
+                prefix: Vec::new(),
+            });
+            all.or_else(|| changes_of(event))
         }
         NamespaceDeletion { name, is_finished: true } => {
             Some(View::DeletedObjects(Keys::objects(Some(name.clone()), None)))

@@ -158,7 +158,17 @@ impl EntryReader {
             Decoded::Request(request) => self.content_of(request),
             Decoded::V2(_) | Decoded::Unknown => None,
         };
-        content.into_iter().for_each(|content| self.push(origin, content, is_outcome_unknown));
+        // etcd never refuses these.
+        let is_certain = matches!(
+            content,
+            Some(
+                Content::Election
+                    | Content::Start { .. }
+                    | Content::Version(_)
+                    | Content::Membership(MembershipChange::RemovedByForce(_))
+            )
+        );
+        content.into_iter().for_each(|it| self.push(origin, it, is_outcome_unknown && !is_certain));
     }
 
     fn add_refusal(&mut self, origin: &Origin<'_>, key: &[u8]) {

@@ -88,7 +88,7 @@ pub struct Changes {
     pub requests: u64,
     /// Size of the values that were put.
     pub bytes: u64,
-    /// Size of the largest of these values.
+    /// Size of the largest value, including those of unproven puts.
     pub largest_value: u64,
     /// Number of proven changes of all keys in the same part of the history.
     pub changes_of_all_keys: u64,
@@ -196,6 +196,8 @@ pub enum EventKind {
     },
     /// The input differs from another member.
     Divergence {
+        /// The member of this input.
+        member: Option<Member>,
         /// The other input.
         compared_with: String,
         /// They differ from this revision on, or from an earlier one.
@@ -234,7 +236,10 @@ pub enum EventKind {
     /// Many keys were created.
     Growth,
     /// Large values were written.
-    LargeValues,
+    LargeValues {
+        /// Number of these values. The changes also have the other writes of their keys.
+        count: u64,
+    },
     /// Keys were created and deleted again, as in a queue.
     Turnover,
     /// Users, roles or authentication changed. The changes are the writes with the new access.

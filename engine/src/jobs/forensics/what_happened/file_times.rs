@@ -55,7 +55,8 @@ impl FileTimes {
         marks.sort_unstable();
 
         let first_start = wal.processes().starts().first()?.time;
-        if is_plain_copy(&marks, modified(&files.member)?, first_start) {
+        let times = Vec::from_iter(marks.iter().map(|(_, time)| *time).chain(modified(&files.db)));
+        if is_plain_copy(&times, modified(&files.member)?, first_start) {
             return None;
         }
 
@@ -104,11 +105,11 @@ fn modified(path: &Path) -> Option<Time> {
 
 /// Whether the times are those of a copy. etcd last modifies the member dir when it first starts,
 /// but a copy does so among the files.
-fn is_plain_copy(marks: &[(u64, Time)], member_dir: Time, first_start: Time) -> bool {
-    let times = || marks.iter().map(|(_, time)| *time);
+fn is_plain_copy(files: &[Time], member_dir: Time, first_start: Time) -> bool {
+    const AMONG: Duration = Duration::from_millis(500);
     member_dir > first_start
-        && times().any(|time| time.minus(TOLERANCE) <= member_dir)
-        && times().any(|time| time.plus(TOLERANCE) >= member_dir)
+        && files.iter().any(|time| time.minus(AMONG) <= member_dir)
+        && files.iter().any(|time| time.plus(AMONG) >= member_dir)
 }
 
 /// Returns the latest time that a file `time` can stand for. tar keeps only whole seconds.

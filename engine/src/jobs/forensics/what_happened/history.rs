@@ -86,9 +86,8 @@ impl<'a> Change<'a> {
         Some(self.merged.wal_only_details()?.range_end).filter(|end| !end.is_empty())
     }
 
-    /// Changes with different numbers have missing entries between them.
-    pub fn wal_part(&self) -> Option<usize> {
-        Some(self.merged.wal_only_details()?.wal_part_index)
+    pub fn is_only_in_wal(&self) -> bool {
+        !self.merged.is_in_db
     }
 
     /// Whether a running Kubernetes cluster makes this change all the time.
@@ -128,6 +127,15 @@ impl<'a> History<'a> {
         )?;
         pass_on(merger.remaining_wal_changes());
         Ok(reader.state.bumps)
+    }
+
+    /// Whether the WAL has the first entries of a new cluster. It may lack later ones.
+    pub fn begins_with_bootstrap(&self) -> bool {
+        self.input.wal().is_some_and(|wal| {
+            wal.first_index == Some(1)
+                && wal.restored.is_none()
+                && !wal.was_recreated_for_existing_db
+        })
     }
 
     pub fn position_of(&self, change: &Change<'_>) -> Position {

@@ -47,24 +47,25 @@ pub(super) struct ObjectName<'a> {
 impl ObjectName<'_> {
     /// Whether a running cluster writes such objects all the time, whatever else happens.
     pub fn is_background(&self) -> bool {
-        const RESOURCES: [&str; 5] =
-            ["events", "leases", "masterleases", "peerserverleases", "ranges"];
-        matches!(self.group, "" | "coordination.k8s.io") && RESOURCES.contains(&self.resource)
+        matches!(
+            self.resource,
+            "events" | "leases" | "masterleases" | "peerserverleases" | "ranges"
+        ) && matches!(self.group, "" | "coordination.k8s.io")
     }
 
     /// Whether controllers create and delete such objects on behalf of others.
     pub fn is_generated(&self) -> bool {
-        const RESOURCES: [&str; 8] = [
-            "pods",
-            "replicasets",
-            "controllerrevisions",
-            "jobs",
-            "endpoints",
-            "endpointslices",
-            "ciliumendpoints",
-            "ipaddresses",
-        ];
-        RESOURCES.contains(&self.resource)
+        matches!(
+            self.resource,
+            "pods"
+                | "replicasets"
+                | "controllerrevisions"
+                | "jobs"
+                | "endpoints"
+                | "endpointslices"
+                | "ciliumendpoints"
+                | "ipaddresses"
+        )
     }
 
     pub fn full_resource(&self) -> String {
@@ -73,7 +74,9 @@ impl ObjectName<'_> {
     }
 
     fn has_resource(&self, full: &str) -> bool {
-        full.split_once('.').unwrap_or((full, "")) == (self.resource, self.group)
+        let rest = full.strip_prefix(self.resource);
+        rest.and_then(|rest| rest.strip_prefix('.').or(rest.is_empty().then_some("")))
+            == Some(self.group)
     }
 
     pub fn own_namespace(&self) -> Option<String> {
@@ -121,9 +124,11 @@ impl Keys {
             Self::Prefix(prefix) => crate::keyspace::mvcc::has_prefix(key, prefix),
             Self::Range { key: first, range_end } => Interval::new(first, range_end).contains(key),
             Self::Objects { namespace, resource, name } => object.is_some_and(|object| {
-                resource.as_ref().map_or(!object.is_background(), |it| object.has_resource(it))
-                    && namespace.as_ref().is_none_or(|it| it == object.namespace)
+                namespace.as_ref().is_none_or(|it| it == object.namespace)
                     && name.as_ref().is_none_or(|it| it == object.name)
+                    && resource
+                        .as_ref()
+                        .map_or_else(|| !object.is_background(), |it| object.has_resource(it))
             }),
         }
     }

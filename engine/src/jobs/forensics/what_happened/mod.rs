@@ -30,6 +30,7 @@ mod groups;
 mod history;
 mod keys;
 mod one_input;
+mod records;
 mod several_inputs;
 mod tally;
 

@@ -5,16 +5,22 @@ use std::{collections::BTreeMap, path::Path};
 use super::{
     Covered, Details, Event, EventKind, Keys, Member, Options, Scope, Span, WalEnd,
     candidate::{Candidate, distinct},
-    damage::{AffectedKeys, damage_of},
+    damage::{AffectedKeys, damage_beside_db, damage_of},
     detectors,
     entries::{Content, Entry, MemberNames, read_entries},
     file_times::FileTimes,
     groups::{GroupName, Groups},
     history::{Change, History, Position},
+    records::agree_with_wal,
     tally::{self, Counted},
 };
 use crate::{
-    base::{ids::MemberId, progress::Progress, time::Time},
+    base::{
+        finding::{Code, Finding},
+        ids::MemberId,
+        progress::Progress,
+        time::Time,
+    },
     error::Error,
     formats::{pb::etcdserverpb::AlarmType, wal::LogEnd},
     input::{
@@ -42,10 +48,13 @@ struct Found {
     candidates: Vec<(Candidate, Option<Counted>)>,
     scope: Scope,
     span: Span,
+    first_written: Bounds,
+    last_written: Bounds,
     wal_end: Option<WalEnd>,
     wal_modified: Option<Time>,
     owner: Option<Member>,
     affected_keys: (u64, Vec<KeyName>),
+    file_damage: Vec<Finding>,
     revision_before: i64,
     revision: i64,
     key_counts: BTreeMap<Keys, u64>,
@@ -59,8 +68,19 @@ pub(super) fn examine(
     let wanted = WantedChanges { since: options.since, ..WantedChanges::default() };
     let reading = member::Options { salvage: true, ..options.reading.accepting_loss() };
     let reading = reading.with_changes(wanted).searching_wal_history_if(true);
-    let Answered { answer: found, state, .. } =
-        ask(path, &reading, progress, |input| find(input, progress))?;
+    let ask_with = |compares_records_itself| {
+        let reading = reading.with_job(|job| job.compares_records_itself = compares_records_itself);
+        ask(path, &reading, progress, |input| find(input, &reading, progress))
+    };
+    // Rebuilding the db takes much memory, so that only serves to judge a record that differs.
+    let mut answered = ask_with(true)?;
+    if answered.answer.is_none() {
+        answered = ask_with(false)?;
+    }
+    let Answered { answer: Some(found), mut state, .. } = answered else {
+        unreachable!("only the first attempt compares the records")
+    };
+    state.count(found.file_damage);
 
     let Found { mut candidates, mut scope, span, mut wal_end, wal_modified, revision, .. } = found;
     let gaps = state.coverage.iter().flat_map(|coverage| &coverage.gaps);
@@ -78,7 +98,19 @@ pub(super) fn examine(
     let damage = damage_of(&state, found.affected_keys);
     candidates.extend(damage.map(|kind| (Candidate::new(kind, 400), None)));
 
-    let covered = Covered { path: path.to_owned(), scope, span, wal_end, wal_modified, state };
+    let (first_written, last_written, path) =
+        (found.first_written, found.last_written, path.to_owned());
+    let covered = Covered {
+        path,
+        member: found.owner,
+        scope,
+        span,
+        first_written,
+        last_written,
+        wal_end,
+        wal_modified,
+        state,
+    };
     let events = candidates.into_iter().filter_map(|(it, counted)| event(it, counted, &covered));
     let (revision_before, key_counts) = (found.revision_before, found.key_counts);
     Ok(Examined { events: events.collect(), covered, revision_before, revision, key_counts })
@@ -88,8 +120,11 @@ pub(super) fn examine(
 pub(super) fn unreadable(path: &Path, finding: String) -> Examined {
     let covered = Covered {
         path: path.to_owned(),
+        member: None,
         scope: Scope::Unreadable,
         span: Span::default(),
+        first_written: Bounds::default(),
+        last_written: Bounds::default(),
         wal_end: None,
         wal_modified: None,
         state: StateRead::of_path(path.to_owned()),
@@ -99,13 +134,24 @@ pub(super) fn unreadable(path: &Path, finding: String) -> Examined {
     Examined { covered, events, revision_before: 0, revision: 0, key_counts: BTreeMap::new() }
 }
 
-fn find(input: &Input, progress: &dyn Progress) -> Result<Found, Error> {
+/// Returns `None` if it compares the records with the WAL, and one of them differs.
+fn find(
+    input: &Input,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Option<Found>, Error> {
     let space = input.key_space(progress)?;
     let wal = WalChanges::read_and_cache_extent(input, progress)?;
+    let compares_records = reading.job.compares_records_itself
+        && !input.is_salvaged()
+        && input.wal().is_some_and(WalFacts::can_rebuild_db);
+    if compares_records && !agree_with_wal(&space, &wal, progress)? {
+        return Ok(None);
+    }
     let file_times = FileTimes::of(input, &wal);
     let mut entries = read_entries(input, &wal, &file_times, progress)?;
     let past = WalHistory::of_requests(&wal, input, &space, &|_| true, progress)?;
-    let wal_span = span_of_wal(input, &wal, &file_times);
+    let wal_ends = ends_of_wal(input, &wal, &file_times);
     drop(wal);
     let clock = Clock::read(input, progress)?;
     let history = History {
@@ -117,8 +163,8 @@ fn find(input: &Input, progress: &dyn Progress) -> Result<Found, Error> {
         progress,
     };
 
-    let is_new_cluster = input.wal().is_some_and(WalFacts::can_rebuild_db)
-        || space.compact_revision() <= 0 && !input.is_wal_only();
+    let is_new_cluster =
+        history.begins_with_bootstrap() || space.compact_revision() <= 0 && !input.is_wal_only();
     let mut groups = Groups::new(is_new_cluster);
     let mut detectors = detectors::of_keys();
     let mut affected_keys = AffectedKeys::new(input, space.compact_revision());
@@ -142,13 +188,14 @@ fn find(input: &Input, progress: &dyn Progress) -> Result<Found, Error> {
     let counted = tally::count(&history, &candidates)?;
 
     let ends = ends.map(|(first, last)| (history.position_of(&first), history.position_of(&last)));
-    let span = ends.map(|(first, last)| Span::between(first, last)).unwrap_or_default();
+    let (first, last) = joined(ends, wal_ends);
+    let (first_written, last_written) = (first.written, last.written);
     let revision = space.current_revision();
     let owner = input.wal().and_then(|wal| wal.metadata).map(|it| MemberId(it.node_id()));
-    Ok(Found {
+    Ok(Some(Found {
         candidates: candidates.into_iter().zip(counted).collect(),
         scope: scope_of(input, space.compact_revision()),
-        span: wal_span.map_or(span, |wal| joined(span, wal)),
+        span: Span::between(first, last),
         wal_end: input.wal().and_then(|wal| wal.end.as_ref()).map(|end| match end {
             LogEnd::Clean(_) => WalEnd::Intact,
             LogEnd::Torn(_) => WalEnd::Torn,
@@ -157,10 +204,13 @@ fn find(input: &Input, progress: &dyn Progress) -> Result<Found, Error> {
         wal_modified: file_times.last_segment_modified,
         owner: owner.map(|id| MemberNames::of(input).member(id)),
         affected_keys: affected_keys.finish(),
+        file_damage: damage_beside_db(input, reading, progress)?,
+        first_written,
+        last_written,
         revision_before: ends.map_or(revision, |(first, _)| first.reached.saturating_sub(1)),
         revision,
         key_counts: key_counts(input, &groups),
-    })
+    }))
 }
 
 fn precedes(entry: &Entry, change: &Change<'_>) -> bool {
@@ -191,25 +241,32 @@ fn scope_of(input: &Input, compact_revision: i64) -> Scope {
     }
 }
 
-fn span_of_wal(input: &Input, wal: &WalChanges<'_>, file_times: &FileTimes) -> Option<Span> {
+/// The first and the last position of a part of the history.
+type Ends = Option<(Position, Position)>;
+
+fn ends_of_wal(input: &Input, wal: &WalChanges<'_>, file_times: &FileTimes) -> Ends {
     let position = |index: u64| {
         let written = file_times.narrow(Some(index), wal.write_time_bounds(index));
         Position { index: Some(index), written, ..Position::default() }
     };
     let facts = input.wal()?;
-    Some(Span::between(position(facts.first_index?), position(facts.last_index?)))
+    Some((position(facts.first_index?), position(facts.last_index?)))
 }
 
-/// Returns the span of the `changes` and the entries of the `wal` together.
-fn joined(changes: Span, wal: Span) -> Span {
-    let begins_before_wal = changes.first_revision.is_some() && changes.first_entry.is_none();
+/// Returns the ends of the `changes` and the entries of the `wal` together.
+fn joined(changes: Ends, wal: Ends) -> (Position, Position) {
+    let (first, last) = changes.unwrap_or_default();
+    let Some((first_entry, last_entry)) = wal else { return (first, last) };
+    let begins_before_wal = first.revision.is_some() && first.index.is_none();
     // The entries of the bootstrap have no times.
-    let not_before = match begins_before_wal {
-        true => changes.time.not_before,
-        false => wal.time.not_before.or(changes.time.not_before),
+    let written = match first_entry.written.not_before {
+        Some(_) if !begins_before_wal => first_entry.written,
+        _ => first.written,
     };
-    let Span { first_entry, last_entry, .. } = wal;
-    Span { first_entry, last_entry, time: Bounds { not_before, ..wal.time }, ..changes }
+    (
+        Position { index: first_entry.index, written, ..first },
+        Position { revision: last.revision, ..last_entry },
+    )
 }
 
 fn key_counts(input: &Input, groups: &Groups<'_>) -> BTreeMap<Keys, u64> {
@@ -232,7 +289,7 @@ fn received_snapshot(gap: &HistoryGap, member: Option<Member>) -> Candidate {
 /// exist.
 pub(super) fn event(
     candidate: Candidate,
-    counted: Option<Counted>,
+    mut counted: Option<Counted>,
     covered: &Covered,
 ) -> Option<Event> {
     let Candidate { mut kind, stands_out, weight, span, selection, mut users, .. } = candidate;
@@ -240,7 +297,8 @@ pub(super) fn event(
     if span.is_none() && selection.is_some() {
         return None;
     }
-    if let Some(counted) = &counted {
+    if let Some(counted) = &mut counted {
+        counted.changes.is_exact &= !has_gap(covered, &counted.changes.span);
         if counted.is_lease_end && matches!(kind, EventKind::Deletion { .. }) {
             kind = EventKind::LeaseEnd;
         }
@@ -265,4 +323,23 @@ pub(super) fn event(
     };
     event.details = Details::of(&event, covered);
     Some(event)
+}
+
+/// Whether the history may lack changes within `span`.
+fn has_gap(covered: &Covered, span: &Span) -> bool {
+    fn meet<N: Ord>(one: [Option<N>; 2], other: [Option<N>; 2]) -> Option<bool> {
+        let ([first, last], [other_first, other_last]) = (one, other);
+        Some(first? <= other_last? && other_first? <= last?)
+    }
+    let is_within = |gap: &HistoryGap| {
+        let by_entries =
+            meet([gap.first_entry, gap.last_entry], [span.first_entry, span.last_entry]);
+        let revisions = [span.first_revision, span.last_revision];
+        by_entries.or(meet([gap.first_revision, gap.last_revision], revisions)).unwrap_or_default()
+    };
+    let state = &covered.state;
+    state.coverage.iter().flat_map(|coverage| &coverage.gaps).any(is_within)
+        || state
+            .counted_findings()
+            .any(|it| matches!(it.code, Code::ArchiveGap | Code::ArchiveLost))
 }

@@ -121,6 +121,7 @@ fn combine(
     for input in best_first {
         let mut own = std::mem::take(&mut input.events);
         own.retain(|event| is_damage(event) || !events.iter().any(|it| is_same(it, event)));
+        events.retain(|event| !own.iter().any(|it| has_all_entries(it, event)));
         events.append(&mut own);
     }
 
@@ -156,9 +157,23 @@ fn is_same(one: &Event, other: &Event) -> bool {
                 || is_deletion(own) && is_deletion(other_kind))
                 && changes.keys.overlaps(&others.keys)
         }
-        (own, other, ..) => own == other,
+        (own, other_kind, ..) => own == other_kind || has_all_entries(one, other),
     };
     have_same_subject && first <= other_last && other_first <= last
+}
+
+/// Whether `one` has all entries of `other`, an event of the same kind that changes no key.
+fn has_all_entries(one: &Event, other: &Event) -> bool {
+    use EventKind::*;
+
+    let entries = |event: &Event| event.span.first_entry.zip(event.span.last_entry);
+    matches!(
+        one.kind,
+        Membership { .. } | Elections { .. } | Alarm { .. } | Access { .. } | Refusals { .. }
+    ) && discriminant(&one.kind) == discriminant(&other.kind)
+        && one.revisions_reached.0 <= other.revisions_reached.1
+        && other.revisions_reached.0 <= one.revisions_reached.1
+        && entries(one).zip(entries(other)).is_some_and(|(own, it)| own.0 <= it.0 && it.1 <= own.1)
 }
 
 fn divergences(comparison: &cluster::Answer, examined: &[Examined]) -> Vec<Event> {
@@ -172,7 +187,9 @@ fn divergences(comparison: &cluster::Answer, examined: &[Examined]) -> Vec<Event
     let events = differences.into_iter().filter_map(|difference| {
         let is_named = |it: &&Examined| it.covered.path.display().to_string() == difference.path;
         let reached = difference.first_revision.unwrap_or(difference.compared_to);
+        let covered = &examined.iter().find(is_named)?.covered;
         let kind = EventKind::Divergence {
+            member: covered.member.clone(),
             compared_with: difference.compared_with.clone(),
             differs_by_revision: reached,
             keys_differing: difference.keys_differing,
@@ -180,7 +197,7 @@ fn divergences(comparison: &cluster::Answer, examined: &[Examined]) -> Vec<Event
         };
         let position = Position { reached, ..Position::default() };
         let candidate = Candidate { span: Some((position, position)), ..Candidate::new(kind, 390) };
-        event(candidate, None, &examined.iter().find(is_named)?.covered)
+        event(candidate, None, covered)
     });
     events.collect()
 }

@@ -103,9 +103,11 @@ impl<'c, 'a> Tally<'c, 'a> {
             return;
         }
         let is_by = |user: &String| change.user == Some(user.as_bytes());
-        if change.is_baseline || change.range_end().is_some() {
-            // Both stand for changes that the files do not have.
-            self.changes.is_exact &= change.is_baseline && self.ends.is_none();
+        if change.is_baseline {
+            // The changes before it are compacted.
+            self.changes.is_exact &= self.ends.is_none();
+        } else if change.range_end().is_some() {
+            self.changes.is_exact = false;
         } else if users.as_ref().is_none_or(|users| users.iter().any(is_by)) {
             self.count(change, changes_so_far);
         }
@@ -117,8 +119,6 @@ impl<'c, 'a> Tally<'c, 'a> {
         match &mut self.ends {
             Some((_, last)) => {
                 changes.keys.extend_to(change.key(), object);
-                let parts = last.wal_part().zip(change.wal_part());
-                changes.is_exact &= parts.is_none_or(|(earlier, later)| earlier == later);
                 *last = *change;
             }
             None => {
@@ -132,6 +132,7 @@ impl<'c, 'a> Tally<'c, 'a> {
             add_name(&mut changes.users, &String::from_utf8_lossy(user));
         }
         self.deletions_by_request += u64::from(change.is_deletion() && !change.ends_lease);
+        changes.largest_value = changes.largest_value.max(change.value().len() as u64);
         if !change.is_proven() {
             changes.unproven += 1;
             return;
@@ -142,7 +143,7 @@ impl<'c, 'a> Tally<'c, 'a> {
         changes.puts += 1 - deletions;
         changes.creations += u64::from(change.record().kv.version == 1);
         changes.bytes += bytes;
-        changes.largest_value = changes.largest_value.max(bytes);
+
         changes.requests += u64::from(change.request != self.last_proven_request);
         self.last_proven_request = change.request;
         if self.parts.len() <= MAX_COUNTED_PARTS {

@@ -69,7 +69,7 @@ fn item(event: &Event, command: Option<&str>, axis: Option<Axis>) -> Markup {
     }
 }
 
-/// A linear axis of time. It only exists if the files bound the history on both sides.
+/// A linear axis of time. It spans all times that the files show.
 #[derive(Clone, Copy)]
 struct Axis {
     start: Time,
@@ -78,10 +78,10 @@ struct Axis {
 
 impl Axis {
     fn of(answer: &Answer) -> Option<Self> {
-        let times = answer.inputs.iter().map(|input| input.span.time);
+        let times = answer.inputs.iter().flat_map(|it| [it.first_written, it.last_written]);
         let times = times.chain(answer.events.iter().map(|event| event.span.time));
-        let start = times.clone().filter_map(|it| Some(it.not_before?.time)).min()?;
-        let end = times.filter_map(|it| Some(it.not_after?.time)).max()?;
+        let times = times.flat_map(|it| [it.not_before, it.not_after]).flatten().map(|it| it.time);
+        let (start, end) = (times.clone().min()?, times.max()?);
         (start < end).then_some(Self { start, end })
     }
 

@@ -19,6 +19,8 @@ use super::{
 /// A burst has at least this many writes, or a hundredth of all requests up to the upper limit.
 const MIN_WRITES: f32 = 40.0;
 const MIN_WRITES_OF_LONG_HISTORY: f32 = 1000.0;
+/// A burst with less than a quarter of the requests of its time needs this many times the writes.
+const FACTOR_IF_SPARSE: f32 = 2.5;
 /// The low cost finds a burst among many other writes, and the high one a burst of keys that are
 /// always busy.
 const COSTS: [f32; 2] = [1.0 / 32.0, 1.0];
@@ -147,7 +149,9 @@ fn judge(
         };
         // The keys of the set-up say nothing about the later rate.
         let in_setup = if kind == EventKind::Growth { burst.mark.live_keys as f32 } else { 0.0 };
-        burst.size >= min_writes
+        let requests = &burst.selection.requests;
+        let is_dense = burst.size * 4.0 >= (requests.end() - requests.start()) as f32;
+        burst.size >= min_writes * if is_dense { 1.0 } else { FACTOR_IF_SPARSE }
             && (kind != EventKind::Growth || is_growth_after_setup())
             && is_faster(
                 burst,

@@ -31,6 +31,7 @@ const MAX_RANGES: usize = 1000;
 #[derive(Clone, Copy, Default)]
 struct Before {
     is_one_request: bool,
+    group: GroupId,
     group_keys: u64,
     group_created: u64,
     all_keys: u64,
@@ -62,7 +63,7 @@ impl<'a> KeyDetector<'a> for Deletions {
         // Between the records that a compaction has left, the keys of a WAL are only some of all.
         self.has_unknown_keys |= !change.is_proven()
             || history.input.has_holes()
-            || change.wal_part().is_some() && !history.past.period.is_some_and(|it| it.is_complete);
+            || change.is_only_in_wal() && !history.past.period.is_some_and(|it| it.is_complete);
         if change.is_baseline || change.is_background() {
             return;
         }
@@ -82,6 +83,7 @@ impl<'a> KeyDetector<'a> for Deletions {
         let is_count_known = !self.has_unknown_keys && change.object.is_none();
         let before = |id: GroupId| Before {
             is_one_request: false,
+            group: id,
             group_keys: groups.all[id].live + 1,
             group_created: groups.all[id].created,
             all_keys: groups.live_keys() + 1,
@@ -132,7 +134,7 @@ impl<'a> KeyDetector<'a> for Deletions {
             let kind = EventKind::Deletion { keys_before: is_count_known.then_some(all_keys) };
             Candidate::new(kind, weight_of(deletion.size) + 20)
                 .selecting(deletion.selection.keys.clone(), deletion.selection.requests.clone())
-                .standing_out_if(is_large(deletion) && !recurs)
+                .standing_out_if(is_large(deletion) && !recurs && !is_fluctuation(deletion, groups))
         };
         let listed = found.iter().filter(|it| it.size >= MIN_KEYS || is_large(it));
         let mut candidates = Vec::from_iter(listed.map(candidate));
@@ -207,6 +209,16 @@ fn is_large(deletion: &Found<Before>) -> bool {
     size >= MANY_KEYS
         || size >= MIN_KEYS && is_large_share
         || size >= MIN_KEYS_OF_SMALL_STORE && is_count_known && size * 10.0 >= all_keys as f32
+}
+
+/// Whether the deletion is a chance run of the single deletions that its keys always have.
+fn is_fluctuation(deletion: &Found<Before>, groups: &Groups<'_>) -> bool {
+    let (size, Before { is_one_request, group, group_keys, .. }) = (deletion.size, deletion.mark);
+    let empties_group = size >= 2.0 * MIN_KEYS && size * 1.5 >= group_keys as f32;
+    !is_one_request
+        && !empties_group
+        && size < MANY_KEYS
+        && groups.all[group].deleted as f32 >= 3.0 * size
 }
 
 /// Whether `other` is a deletion of a similar size, with a refill between the two.

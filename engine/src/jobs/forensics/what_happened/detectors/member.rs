@@ -13,7 +13,6 @@ use crate::{
     base::time::Time,
     input::{
         clock::{Bound, Bounds, Source},
-        member::WalFacts,
         timelines::Restore,
     },
 };
@@ -27,10 +26,9 @@ const MAX_GAP: u64 = 300;
 const INITIAL_VERSION: &str = "3.0.0";
 
 pub(super) fn find(history: &History<'_>, entries: &[Entry], bumps: &[i64]) -> Vec<Candidate> {
-    let wal = history.input.wal();
-    let has_first_entry = wal.is_some_and(|wal| wal.begins_at_first);
+    let has_first_entry = history.input.wal().is_some_and(|wal| wal.first_index == Some(1));
     let mut candidates = restores(history, bumps);
-    if let Some(first) = entries.first().filter(|_| wal.is_some_and(WalFacts::can_rebuild_db)) {
+    if let Some(first) = entries.first().filter(|_| history.begins_with_bootstrap()) {
         let bootstrap = Candidate::of_entries(EventKind::Bootstrap, 10, &[first]);
         candidates.push(bootstrap.standing_out_if(false));
     }
@@ -110,7 +108,7 @@ fn restarts(entries: &[Entry], starts: &[(&Entry, Time)], has_first_entry: bool)
                 first.written.not_before = bound(start.1);
                 last.written.not_after = bound(end.1.plus(Duration::from_millis(1)));
             }
-            candidate.is_outcome_unknown = false;
+
             candidates.push(candidate.standing_out_if(run.len() >= MIN_RUN));
         }
     }
@@ -144,8 +142,7 @@ fn versions(entries: &[Entry], has_first_entry: bool) -> Vec<Candidate> {
         let is_first = from.is_none() && (has_first_entry || entry.is_setup);
         if from != Some(version) && version != INITIAL_VERSION && !is_first {
             let kind = EventKind::Version { from: from.cloned(), to: version.clone() };
-            let candidate = Candidate::of_entries(kind, 100, &[entry]);
-            candidates.push(Candidate { is_outcome_unknown: false, ..candidate });
+            candidates.push(Candidate::of_entries(kind, 100, &[entry]));
         }
     }
     candidates

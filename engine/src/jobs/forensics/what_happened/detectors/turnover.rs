@@ -16,7 +16,9 @@ pub(super) fn find(groups: &Groups<'_>) -> Vec<Candidate> {
     for group in &groups.all {
         let is_background = matches!(group.name, GroupName::Objects(it) if it.is_background());
         let (kind, size) = match group.created.min(group.deleted) {
-            turnover @ MIN_CHANGES.. => (EventKind::Turnover, turnover),
+            turnover @ MIN_CHANGES.. if turnover * 2 >= group.created => {
+                (EventKind::Turnover, turnover)
+            }
             _ if is_background => (EventKind::FrequentWrites, group.created + group.updated),
             _ => continue,
         };

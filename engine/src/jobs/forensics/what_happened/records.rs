@@ -1,0 +1,53 @@
+//! Compares the records of a db with the requests that wrote them, without rebuilding the db.
+
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    input::wal_changes::{WalChanges, WriteKind},
+    keyspace::mvcc::{KeySpace, Record, log},
+};
+
+/// Whether each record in `space` is a write of the request that has created its revision. `wal`
+/// must have all entries since the first.
+pub(super) fn agree_with_wal(
+    space: &KeySpace<'_>,
+    wal: &WalChanges<'_>,
+    progress: &dyn Progress,
+) -> Result<bool, Error> {
+    let revision_at = |position| Some((wal.committed_revision(position)?, position));
+    let positions = Vec::from_iter((0..wal.len()).filter_map(revision_at));
+    let request_of =
+        |revision| wal.get(positions[positions.binary_search_by_key(&revision, |it| it.0).ok()?].1);
+
+    let mut do_all_agree = true;
+    log::changes(
+        space,
+        &log::Span::default(),
+        progress,
+        |records| {
+            let mut last = None;
+            for record in records {
+                let Record { key, kv } = record?;
+                let revision = key.revision.main;
+                last.take_if(|(known, _)| *known != revision);
+                let (_, request) = last.get_or_insert_with(|| (revision, request_of(revision)));
+                let mut writes = request.iter().flat_map(|request| &request.writes);
+                let is_written = writes.any(|write| match write.kind {
+                    WriteKind::Put => {
+                        !key.tombstone && (write.key, write.value) == (kv.key, Some(kv.value))
+                    }
+                    _ => key.tombstone,
+                });
+                if !is_written {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        },
+        |do_agree| {
+            do_all_agree &= do_agree;
+            Ok::<_, Error>(())
+        },
+    )?;
+    Ok(do_all_agree)
+}
