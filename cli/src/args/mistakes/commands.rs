@@ -243,6 +243,7 @@ const TASKS: &[(&[&str], &[&str])] = &[
     (&["rebuild", "replay", "merge"], &["recover"]),
     (&["gc", "vacuum", "clean", "purge", "expire"], &["compact", "prune"]),
     (&["blame", "changes", "tail", "events"], &["history", "log"]),
+    (&["forensics", "incident", "investigate", "timeline"], &["what-happened"]),
     (&["tree", "head", "contents", "view", "open"], &["keys", "get"]),
     (&["analyze", "analyse", "usage", "summary"], &["info", "top", "report"]),
     (&["anonymize", "sanitize", "mask"], &["redact"]),

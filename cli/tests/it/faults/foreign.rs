@@ -195,6 +195,7 @@ fn commands<'a>(path: &'a str, out: &'a str) -> Vec<Vec<&'a str>> {
         vec!["auth", path],
         vec!["alarms", path],
         vec!["log", path],
+        vec!["what-happened", path],
         vec!["history", path, "k"],
         vec!["diff", path, path],
         vec!["doctor", path],

@@ -15,3 +15,4 @@ pub mod salvaged_answers;
 pub mod secrets;
 pub mod wal;
 pub mod wal_outcomes;
+pub mod what_happened;

@@ -49,6 +49,7 @@ fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
         "snapshot",
         "history",
         "log",
+        "what-happened",
         "diff",
         "top",
         "pages",

@@ -158,6 +158,8 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
         if let Some(&position) =
             self.position_by_record.get(&(revision, key, db_record.key.tombstone))
         {
+            // The same transaction may have made earlier changes that the db lacks.
+            self.emit_up_to(position, merged);
             *self.is_also_in_db.get_mut(position)? = true;
             return self.wal_changes.get(position).map(|change| &change.wal_details);
         }

@@ -169,7 +169,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
         section id=(scope.id("writers")) {
             h2 { "Writes by manager" }
             p.lead {
-                (count_of(writes, "write", "writes")) " to objects in this file's history. Each write is attributed to the field manager whose entry in "
+                (count_of(writes, "write", "writes")) " to objects in this file's history, not counting what a compaction has removed. Each write is attributed to the field manager whose entry in "
                 code { "managedFields" } " shows the change. The number of writes in the tallest bar is " (grouped(highest)) "."
                 @if history.times.is_none() { " The file does not show when these writes happened." }
             }
@@ -202,7 +202,7 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
         section id=(scope.id("deleted")) {
             h2 { "Recently deleted" }
             p.lead {
-                (count_of(*deletions, "deletion", "deletions")) " in the history of this file"
+                (count_of(*deletions, "deletion", "deletions")) " in the history of this file, not counting what a compaction has removed"
                 @if *events > 0 { ", and " (count_of(*events, "event", "events")) " deleted or expired" }
                 ". " @if !deleted.is_empty() { "These objects no longer exist. The most recent deletion is listed first." }
             }
