@@ -2,6 +2,7 @@
 
 import sys
 
+import blind
 import damage
 import failpoints
 import incidents
@@ -12,6 +13,5 @@ import statements
 from harness.campaign import main
 
 if __name__ == "__main__":
-    sys.exit(
-        main([outages, statements, failpoints, incidents, damage, rollbacks, settings])
-    )
+    campaigns = [outages, statements, failpoints, incidents, damage, rollbacks]
+    sys.exit(main([*campaigns, settings, blind]))

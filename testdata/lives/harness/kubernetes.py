@@ -21,6 +21,8 @@ class ControlPlane:
         self.programs, self.folder, self.work = programs, folder, work
         self.port = free_port()
         self.processes: list[Process] = []
+        # They override the controller manager's usual flags, or add to its lists.
+        self.manager_flags: list[str] = []
         run("openssl", "genrsa", "-out", work / "sa.key").checked()
         (work / "tokens").write_text("token,admin,admin,system:masters\n")
         cluster = {
@@ -75,6 +77,7 @@ class ControlPlane:
             "--controllers=deployment,replicaset,garbagecollector,serviceaccount",
             "--leader-elect-lease-duration=200s",
             "--leader-elect-renew-deadline=150s",
+            *self.manager_flags,
         )
         wait_for("the controller manager", lambda: self.has(lease))
 

@@ -1,6 +1,6 @@
 //! What the commands say has happened is compared with an audit log, a watcher and the clients' answers.
 //!
-//! The judge is in `testdata/lives/incidents`, which shares no code with the program.
+//! The judges are in `testdata/lives/incidents` and `testdata/lives/blind`, which share no code with the program.
 
 use std::ops::RangeInclusive;
 use std::os::unix::fs::symlink;
@@ -29,27 +29,37 @@ pub fn trials(suite: &mut Suite) {
         suite.add(name, needs().and_kube(), move |dir| {
             link_peers(dir)?;
             link_kubernetes(dir)?;
-            judge(dir, "kubernetes", seeds)
+            judge(dir, "incidents kubernetes", seeds)
         });
     }
     for seeds in plain {
         let name = format!("incidents::the_clients_confirm_seeds_from_{}", seeds.start());
         suite.add(name, needs(), move |dir| {
             link_peers(dir)?;
-            judge(dir, "plain", seeds)
+            judge(dir, "incidents plain", seeds)
         });
     }
     // Each run damages other pages, so it looks for new faults. The gate has recorded cases.
     if is_long() {
         suite.add("incidents::a_lost_page_makes_no_row_wrong", needs(), |dir| {
             link_peers(dir)?;
-            judge(dir, "damage", 1..=12)
+            judge(dir, "incidents damage", 1..=12)
         });
     }
     suite.add("incidents::every_change_is_listed_or_in_a_named_gap", needs(), |dir| {
         link_peers(dir)?;
-        judge(dir, "gaps", if is_long() { 2..=10 } else { 2..=2 })
+        judge(dir, "incidents gaps", if is_long() { 2..=10 } else { 2..=2 })
     });
+    // Any 30 seeds in a row have every kind of incident, and each third one runs an API server.
+    for (mode, name) in
+        [("incidents", "names_a_blind_incident"), ("quiet", "is_calm_about_routine")]
+    {
+        suite.add(format!("incidents::what_happened_{name}"), needs().and_kube(), move |dir| {
+            link_peers(dir)?;
+            link_kubernetes(dir)?;
+            judge(dir, &format!("blind {mode}"), if is_long() { 1..=30 } else { 1..=5 })
+        });
+    }
 }
 
 fn link_kubernetes(dir: &Path) -> Result<()> {
@@ -58,11 +68,11 @@ fn link_kubernetes(dir: &Path) -> Result<()> {
     Ok(symlink(folder.canonicalize()?, dir.join("peers").join(name))?)
 }
 
-fn judge(dir: &Path, mode: &str, seeds: RangeInclusive<u32>) -> Result<()> {
+fn judge(dir: &Path, campaign: &str, seeds: RangeInclusive<u32>) -> Result<()> {
     let seeds = seeds.map(|seed| seed.to_string()).collect::<Vec<_>>().join(" ");
     let script = repository().join("testdata/lives/run.py");
     Desk::new(dir).ok(&format!(
-        "python3 -B '{}' peers \"$PROGRAM\" incidents {mode} {seeds} --keep incidents",
+        "python3 -B '{}' peers \"$PROGRAM\" {campaign} {seeds} --keep incidents",
         script.display()
     ))?;
     Ok(())
