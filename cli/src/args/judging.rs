@@ -103,6 +103,7 @@ pub struct Evidence {
 
 /// Arguments of `report`.
 #[derive(Debug, Args)]
+#[command(mut_arg("paths", |paths| paths.help("Data dirs, member dirs, db files or snapshots")))]
 pub struct Report {
     /// The inputs.
     #[command(flatten)]

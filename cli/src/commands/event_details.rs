@@ -7,10 +7,10 @@ use etcdsnap_engine::jobs::what_happened::{Details, Event, Keys, View};
 use crate::{output::is_argument, request::Request};
 
 /// Returns the command that shows the details of `event`, quoted for a shell. There is none if its
-/// keys cannot be an argument, or its input cannot be read again.
+/// input cannot be read again. Keys that cannot be an argument are left out.
 pub fn command(event: &Event, typed: &Request) -> Option<String> {
-    let Details { view, past, salvage, .. } = event.details.as_ref()?;
-    let on_input = |command| Request::new(command, [&event.path]);
+    let Details { view, path, past, salvage, .. } = event.details.as_ref()?;
+    let on_input = |command| Request::new(command, [path]);
     let with_operand = |mut request: Request, word: &[u8]| {
         request.operands.extend((!word.is_empty()).then(|| OsStr::from_bytes(word).into()));
         is_argument(word).then_some(request)
@@ -31,10 +31,12 @@ pub fn command(event: &Event, typed: &Request) -> Option<String> {
     let number = |revision: &Option<i64>| revision.map(|it| it.to_string());
 
     let request = match view {
-        View::Changes { prefix, from, to } => with_operand(on_input("log"), prefix)?
-            .with_switch("--past", *past)
-            .with_some("--from", number(from))
-            .with_some("--to", number(to)),
+        View::Changes { prefix, from, to } => {
+            with_operand(on_input("log"), if is_argument(prefix) { prefix } else { &[] })?
+                .with_switch("--past", *past)
+                .with_some("--from", number(from))
+                .with_some("--to", number(to))
+        }
         View::Objects(keys) => on_objects("kube history", keys)?.with_switch("--past", *past),
         View::DeletedObjects(keys) => on_objects("kube deleted", keys)?,
         View::Entries { from, to, types, prefix } => on_input("wal")
@@ -43,15 +45,14 @@ pub fn command(event: &Event, typed: &Request) -> Option<String> {
             .with_some("--type", (!types.is_empty()).then(|| types.join(",")))
             .with_some("--key-prefix", as_filter(prefix)),
         View::Diff { earlier, keys: Keys::Objects { namespace, .. } } => {
-            Request::new("kube diff", [earlier, &event.path])
-                .with_some("--namespace", namespace.as_ref())
+            Request::new("kube diff", [earlier, path]).with_some("--namespace", namespace.as_ref())
         }
         View::Diff { earlier, keys } => {
             let prefix = if let Keys::Prefix(prefix) = keys { as_filter(prefix) } else { None };
-            Request::new("diff", [earlier, &event.path]).with_some("--prefix", prefix)
+            Request::new("diff", [earlier, path]).with_some("--prefix", prefix)
         }
         View::Verification { with: None } => on_input("verify"),
-        View::Verification { with: Some(other) } => Request::new("doctor", [&event.path, other]),
+        View::Verification { with: Some(other) } => Request::new("doctor", [path, other]),
         View::Alarms => on_input("alarms"),
         View::Info => on_input("info"),
         _ => return None,

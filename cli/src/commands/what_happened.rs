@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     finding::counted,
-    jobs::what_happened::{Answer as Happened, Event, EventKind, Options, what_happened},
+    jobs::what_happened::{
+        Answer as Happened, Covered, Event, EventKind, Options, Scope, what_happened,
+    },
 };
 use serde::Serialize;
 
@@ -21,6 +23,8 @@ use crate::{
 /// The answer fits a terminal of this size, together with the prompt after it.
 const COLUMNS: usize = 80;
 const ROWS: usize = 23;
+/// Of more events than this, the smaller ones are only counted.
+const MAX_NAMED: usize = 7;
 const INDENT: &str = "  ";
 
 /// Lists the events. The exit code only says whether the inputs are intact.
@@ -82,6 +86,18 @@ impl Listed<'_> {
         text
     }
 
+    /// Returns as much of the summary as fits one row.
+    fn one_row(&self) -> String {
+        let columns = output::columns().unwrap_or(COLUMNS).saturating_sub(2);
+        let wrapped = output::within(INDENT, &self.summary, Some(columns));
+        let mut rows = wrapped.lines();
+        format!(
+            "{}{}\n",
+            rows.next().unwrap_or_default(),
+            if rows.next().is_some() { " …" } else { "" }
+        )
+    }
+
     fn fields(&self) -> Vec<(&'static str, String)> {
         let quoted = |text: &str| format!("\"{}\"", output::escape(text));
         vec![
@@ -125,15 +141,20 @@ fn text(answer: &Happened, events: &[Listed<'_>], has_period: bool) -> String {
 
     let mut by_weight = places(true);
     by_weight.sort_by_key(|place| Reverse(events[*place].event.weight));
-    let with_heaviest = |count: usize| {
-        let mut listed = by_weight[..count].to_vec();
-        listed.sort_unstable();
-        let tail = wal_end.clone() + &remainder(events, unusual - count, count);
-        let gap = if tail.is_empty() { "" } else { "\n" };
-        format!("{head}{}{gap}{tail}", paragraphs(&listed))
+    by_weight.truncate(MAX_NAMED);
+    let tail = wal_end + &remainder(answer, events, unusual - by_weight.len());
+    let with_paragraphs = |count: usize| {
+        let (mut full, mut brief) = (by_weight[..count].to_vec(), by_weight[count..].to_vec());
+        full.sort_unstable();
+        brief.sort_unstable();
+        let lines = String::from_iter(brief.iter().map(|place| events[*place].one_row()));
+        let rest = if lines.is_empty() { tail.clone() } else { format!("Also:\n{lines}{tail}") };
+        let hint = hint(events.len(), count);
+        let gap = if rest.is_empty() && hint.is_empty() { "" } else { "\n" };
+        format!("{head}{}{gap}{rest}{hint}", paragraphs(&full))
     };
-    let fitting = (2..=unusual).map(with_heaviest).take_while(|text| rows(text) <= ROWS).last();
-    fitting.unwrap_or_else(|| with_heaviest(unusual.min(1)))
+    let fitting = (2..=by_weight.len()).rev().map(with_paragraphs).find(|it| rows(it) <= ROWS);
+    fitting.unwrap_or_else(|| with_paragraphs(unusual.min(1)))
 }
 
 fn headline(answer: &Happened, unusual: usize, has_period: bool) -> String {
@@ -145,12 +166,17 @@ fn headline(answer: &Happened, unusual: usize, has_period: bool) -> String {
     let covered = match answer.inputs.as_slice() {
         [only] => only.to_string(),
         inputs => {
-            let first = inputs.iter().filter_map(|input| input.span.first_revision).min();
-            let last = inputs.iter().filter_map(|input| input.span.last_revision).max();
+            let first = inputs.iter().filter_map(|it| it.span.first_revision.or(it.revision)).min();
+            let last = inputs.iter().filter_map(|input| input.revision).max();
             let range = first
                 .zip(last)
                 .map(|(first, last)| format!(", within revisions {first} to {last}"));
-            format!("the history that {} inputs cover{}", inputs.len(), range.unwrap_or_default())
+            let is_whole = |it: &Covered| {
+                matches!(it.scope, Scope::WholeWal | Scope::WholeDb | Scope::Archive)
+            };
+            let gaps =
+                if inputs.iter().any(is_whole) { "" } else { "; parts of it may be compacted" };
+            format!("the history of {} inputs{}{gaps}", inputs.len(), range.unwrap_or_default())
         }
     };
     let line = output::hanging(&format!("{title} in {period}{covered}"));
@@ -158,25 +184,25 @@ fn headline(answer: &Happened, unusual: usize, has_period: bool) -> String {
 }
 
 /// Says what is not listed. The largest routine stands for the others.
-fn remainder(events: &[Listed<'_>], omitted: usize, listed: usize) -> String {
-    if listed == events.len() {
-        return String::new();
+fn remainder(answer: &Happened, events: &[Listed<'_>], omitted: usize) -> String {
+    let routine = events.iter().filter(|it| it.event.kind == EventKind::Turnover);
+    let is_busy = events.iter().filter(|it| it.event.stands_out).count() > 2;
+    output::hanging(&match (omitted, routine.max_by_key(|it| it.event.weight)) {
+        (1.., _) => counted(omitted as u64, "smaller event is", "smaller events are") + " not shown.",
+        _ if answer.inputs.iter().all(|input| input.is_only_setup) => {
+            "This history hardly changes existing keys, so what it adds counts as the set-up of a new cluster.".to_owned()
+        }
+        (0, Some(routine)) if !is_busy => format!("Routine: {}.", routine.summary),
+        _ => return String::new(),
+    })
+}
+
+fn hint(events: usize, shown_in_full: usize) -> String {
+    match events {
+        _ if events == shown_in_full => String::new(),
+        1 => "Add --verbose to see the routine event.\n".to_owned(),
+        count => format!("Add --verbose to see all {count} events.\n"),
     }
-    let routine = events.iter().filter(|it| !it.event.stands_out);
-    let routine = routine.filter(|it| it.event.kind == EventKind::Turnover);
-    let first = match (omitted, routine.max_by_key(|it| it.event.weight)) {
-        (1.., _) => format!(
-            "{} not shown. ",
-            counted(omitted as u64, "smaller event is", "smaller events are")
-        ),
-        (0, Some(routine)) => format!("Routine: {}. ", routine.summary),
-        (0, None) => String::new(),
-    };
-    let all = match events.len() {
-        1 => "the routine event".to_owned(),
-        count => format!("all {count} events"),
-    };
-    output::hanging(&format!("{first}Add --verbose to see {all}."))
 }
 
 /// Counts the rows of `text` on a terminal, also if it is written to a pipe.

@@ -188,6 +188,22 @@ fn a_backup_lacks_the_compacted_revisions_and_the_deleted_keys_too() {
         fields(&event, "/kind /keys/prefix /before /after"),
         json!(["fewer-keys", "/users/", 30, 0])
     );
+
+    // The names give the order, so a return to the old state is no further loss.
+    fs::create_dir(dir.join("nights")).unwrap();
+    for (name, day) in [("old", 1), ("new", 2), ("old", 3)] {
+        let night = format!("nights/etcd-2027-01-0{day}.db");
+        fs::copy(dir.join(format!("backups/{name}.db")), dir.join(night)).unwrap();
+    }
+    let events =
+        Vec::from_iter(standing_out(dir, "nights", 0).iter().map(|it| fields(it, "/kind /path")));
+    assert_eq!(
+        json!(events),
+        json!([
+            ["fewer-keys", "nights/etcd-2027-01-02.db"],
+            ["rollback", "nights/etcd-2027-01-03.db"]
+        ])
+    );
 }
 
 #[test]

@@ -51,6 +51,10 @@ pub struct Covered {
     /// The revisions, entries and times of that history.
     #[serde(flatten)]
     pub span: Span,
+    /// Its newest revision, if that is known.
+    pub revision: Option<i64>,
+    /// Whether it has changes, but all of them look like the set-up of a new cluster.
+    pub is_only_setup: bool,
     /// When its first change or entry was written.
     pub first_written: Bounds,
     /// When its last one was written.

@@ -39,7 +39,10 @@ impl Event {
         let entries = first_entry.zip(last_entry).map(|ends| range("entry", "entries", ends));
         let is_comparison = matches!(
             self.kind,
-            EventKind::FewerKeys { .. } | EventKind::Divergence { .. } | EventKind::Restore { .. }
+            EventKind::FewerKeys { .. }
+                | EventKind::Rollback { .. }
+                | EventKind::Divergence { .. }
+                | EventKind::Restore { .. }
         );
         let after = Some(self.revisions_reached.0).filter(|it| (2..i64::MAX).contains(it));
         let after = after.filter(|_| !is_comparison && first_revision.is_none());
@@ -57,8 +60,16 @@ impl Event {
         let clients = self.changes.iter().flat_map(|changes| &changes.clients);
         let is_named = matches!(self.kind, EventKind::Conflict { .. });
         let clients = Vec::from_iter(clients.filter(|_| !is_named).cloned());
-        let who = [actors("user", "users", &self.users), actors("client", "clients", &clients)];
-        let who = who.into_iter().flatten().map(|who| format!("by {who}"));
+        let lead = match (&self.kind, &self.changes) {
+            (EventKind::Access { .. }, Some(_)) => "access changed by",
+            (EventKind::Alarm { .. }, _) => "by",
+            (_, Some(changes)) if changes.lacks_users => "partly by",
+            _ => "by",
+        };
+        let users = actors("user", "users", &self.users).map(|users| format!("{lead} {users}"));
+        let who = users
+            .into_iter()
+            .chain(actors("client", "clients", &clients).map(|it| format!("by {it}")));
         Vec::from_iter(who.chain(period(self.span.time))).join(", ")
     }
 
@@ -68,7 +79,19 @@ impl Event {
         let path = self.path.display().to_string();
         match (&self.kind, &self.changes) {
             (Bootstrap, _) => "the cluster was bootstrapped".to_owned(),
-            (Restore { restore }, _) => format!("the cluster was restored {restore}"),
+            (Restore { restore }, _) => {
+                // Its time is among the circumstances.
+                let mut restore = *restore;
+                restore.first_start = None;
+                format!("the cluster was restored {restore}")
+            }
+            (Rollback { earlier }, _) => format!(
+                "{} has revision {}, but the older backup {} has revision {}: the cluster was restored or emptied in between, or they are from different clusters",
+                shown(&path),
+                self.revisions_reached.1,
+                shown(earlier.display().to_string()),
+                self.revisions_reached.0
+            ),
             (Restarts { member, count: 1 }, _) => format!("the member {member} restarted"),
             (Restarts { member, count }, _) => {
                 format!("the member {member} restarted {count} times")
@@ -108,7 +131,7 @@ impl Event {
                     format!(
                         "; before it, {writes} with {bytes} went to {}{}",
                         it.keys,
-                        by(&it.users)
+                        it.by_users()
                     )
                 });
                 format!(
@@ -156,24 +179,25 @@ impl Event {
                     let place = it.span.first_revision.zip(it.span.last_revision);
                     let place =
                         place.map(|ends| format!(" at {}", range("revision", "revisions", ends)));
-                    let (keys, users, place) = (&it.keys, by(&it.users), place.unwrap_or_default());
-                    format!("; while that access lasted: {count} to {keys}{users}{place}")
+                    let (keys, users, place) = (&it.keys, it.by_users(), place.unwrap_or_default());
+                    let lead = if steps.contains(&AccessChange::AuthDisable) && it.users.is_empty()
+                    {
+                        "without authentication"
+                    } else {
+                        "with that access"
+                    };
+                    format!("; {lead}: {count} to {keys}{users}{place}")
                 });
                 // A long list mostly creates users and roles, which its other steps name too.
-                let is_named_anyway = |step: &&AccessChange| {
-                    steps.len() > MAX_STEPS
-                        && matches!(
-                            step,
-                            AccessChange::UserAdd { .. } | AccessChange::RoleAdd { .. }
-                        )
+                let rank = |step: &AccessChange| match step {
+                    AccessChange::AuthEnable | AccessChange::AuthDisable => 0,
+                    AccessChange::UserAdd { .. } | AccessChange::RoleAdd { .. } => 2,
+                    _ => 1,
                 };
-                let is_switch = |step: &&AccessChange| {
-                    matches!(step, AccessChange::AuthEnable | AccessChange::AuthDisable)
-                };
-                let mut listed = Vec::from_iter(steps.iter());
-                if steps.len() > MAX_STEPS {
-                    listed.sort_by_key(|step| (!is_switch(step), is_named_anyway(step)));
-                }
+                let mut places = Vec::from_iter(0..steps.len());
+                places.sort_by_key(|place| rank(&steps[*place]));
+                places[..steps.len().min(MAX_STEPS)].sort_unstable();
+                let listed = Vec::from_iter(places.iter().map(|place| &steps[*place]));
                 sequence(&listed) + &writes.unwrap_or_default()
             }
             (Refusals { count, keys }, _) => {
@@ -302,6 +326,11 @@ impl Changes {
         }
     }
 
+    fn by_users(&self) -> String {
+        let lead = if self.lacks_users { ", partly by" } else { " by" };
+        actors("user", "users", &self.users).map(|it| format!("{lead} {it}")).unwrap_or_default()
+    }
+
     fn bound(&self) -> &'static str {
         if self.is_exact { "" } else { "at least " }
     }
@@ -337,6 +366,9 @@ impl Changes {
                 Keys::Objects { resource: Some(_), .. },
                 Keys::Objects { namespace: Some(it), .. },
             ) => format!("{} in {}", part.deletions, shown(it)),
+            (_, Keys::Prefix(prefix)) if prefix.is_empty() => {
+                format!("{} without a prefix", part.deletions)
+            }
             (_, Keys::Prefix(prefix)) => format!("{} under {}", part.deletions, shown(prefix)),
             (_, keys) => format!("{} {}", part.deletions, keys.noun(part.deletions)),
         }));
@@ -471,6 +503,9 @@ impl fmt::Display for Covered {
             Scope::PartOfWal => "the WAL lacks some earlier history",
             Scope::Archive => "the continuous archive",
             Scope::WholeDb => "no WAL, so only the changes of keys",
+            Scope::CompactedDb if revisions.is_none() => return f.write_str(
+                "a db without any history: it has no WAL, and a compaction has removed all changes",
+            ),
             Scope::CompactedDb => "no WAL, so only the changes of keys since the last compaction",
             Scope::Unreadable => return f.write_str("an unreadable input"),
         };
@@ -559,10 +594,6 @@ fn sequence(steps: &[impl ToString]) -> String {
     let more = steps.len() - listed.len();
     listed.extend((more > 0).then(|| counted(more as u64, "other change", "other changes")));
     listed.join("; ")
-}
-
-fn by(users: &[String]) -> String {
-    actors("user", "users", users).map(|users| format!(" by {users}")).unwrap_or_default()
 }
 
 fn actors(singular: &str, plural: &str, all: &[String]) -> Option<String> {

@@ -4,12 +4,14 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use super::{AccessChange, Covered, Event, EventKind, Keys, Scope};
 
-/// A job that shows more about an event, when it reads the event's input.
+/// A job that shows more about an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Details {
     /// What to look at.
     pub view: View,
+    /// The input that the job must read. For a member's db, this is its data dir.
+    pub path: PathBuf,
     /// Whether the job must search the WAL for compacted changes.
     pub past: bool,
     /// Whether the input is damaged, so that the job must salvage it.
@@ -68,7 +70,7 @@ impl Details {
         let salvage = covered.state.losses.is_some();
         let view = view_of(event).filter(|_| covered.scope != Scope::Unreadable)?;
         let is_in_archive = covered.scope == Scope::Archive && view == View::Info;
-        (!is_in_archive).then_some(Self { view, past, salvage })
+        (!is_in_archive).then_some(Self { view, path: covered.state.path.clone(), past, salvage })
     }
 }
 
@@ -96,7 +98,8 @@ fn view_of(event: &Event) -> Option<View> {
         FewerKeys { keys, earlier, .. } => {
             Some(View::Diff { earlier: earlier.clone(), keys: keys.clone() })
         }
-        Bootstrap => entries(&[]),
+        Bootstrap => None,
+        Rollback { earlier } => Some(View::Diff { earlier: earlier.clone(), keys: Keys::ALL }),
         Restarts { .. } => entries(&["cluster-member-attr-set", "v2"]),
         Version { .. } => entries(&[]),
         Elections { .. } => entries(&["empty"]),

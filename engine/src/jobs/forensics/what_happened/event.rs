@@ -96,6 +96,8 @@ pub struct Changes {
     pub parts: Vec<Part>,
     /// The first few etcd users who made the changes.
     pub users: Vec<String>,
+    /// Whether the files name no user for some of the changes.
+    pub lacks_users: bool,
     /// The first few Kubernetes clients that `managedFields` prove to have made some of the puts.
     pub clients: Vec<String>,
 }
@@ -230,6 +232,12 @@ pub enum EventKind {
         before: u64,
         /// Their number in this input.
         after: u64,
+    },
+    /// The input has a lower revision than the backup that the same job has saved before it.
+    Rollback {
+        /// That backup.
+        #[serde(serialize_with = "json::path")]
+        earlier: PathBuf,
     },
     /// The same keys were written many times.
     FrequentWrites,

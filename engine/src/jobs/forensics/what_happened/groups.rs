@@ -94,6 +94,8 @@ pub(super) struct Observed<'o, 'a> {
     /// The previous value, if it is known.
     #[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects are compared"))]
     pub before: Option<&'a [u8]>,
+    /// The request of the previous put, if the history has it.
+    pub request_before: Option<u64>,
     /// The groups of the key, the largest first.
     pub chain: &'o [GroupId],
     pub groups: &'o Groups<'a>,
@@ -106,12 +108,20 @@ impl Observed<'_, '_> {
     }
 }
 
+/// The last put of a key that exists.
+#[derive(Clone, Copy)]
+struct LastPut<'a> {
+    /// Its value, if it is proven.
+    value: Option<&'a [u8]>,
+    /// Its request, unless it belongs to the baseline.
+    request: Option<u64>,
+}
+
 #[derive(Default)]
 pub(super) struct Groups<'a> {
     pub all: Vec<Group<'a>>,
     by_name: HashMap<GroupName<'a>, GroupId>,
-    /// The value of each key that exists, if it is proven.
-    live_keys: HashMap<&'a [u8], Option<&'a [u8]>>,
+    live_keys: HashMap<&'a [u8], LastPut<'a>>,
     /// Number of keys that were created.
     pub created: u64,
     /// Number of requests so far.
@@ -138,9 +148,13 @@ impl<'a> Groups<'a> {
     pub fn add<'o>(&'o mut self, change: &'o Change<'a>) -> Observed<'o, 'a> {
         let before = match change.is_deletion() {
             true => self.live_keys.remove(change.key()),
-            false => {
-                self.live_keys.insert(change.key(), change.is_proven().then(|| change.value()))
-            }
+            false => self.live_keys.insert(
+                change.key(),
+                LastPut {
+                    value: change.is_proven().then(|| change.value()),
+                    request: (!change.is_baseline).then_some(change.request),
+                },
+            ),
         };
         let effect = match (change.is_deletion(), change.record().kv.version) {
             (true, _) => Effect::Deleted,
@@ -170,7 +184,8 @@ impl<'a> Groups<'a> {
         }
 
         let chain = smallest.map_or(&[][..], |id| &self.all[id].chain);
-        Observed { change, effect, before: before.flatten(), chain, groups: self }
+        let (before, request_before) = before.map_or((None, None), |it| (it.value, it.request));
+        Observed { change, effect, before, request_before, chain, groups: self }
     }
 
     fn count(&mut self, change: &Change<'_>, effect: Effect) {

@@ -18,6 +18,7 @@
 //! Start reading at `one_input`. `cli/docs/reference/events.md` has the rules.
 
 mod answer;
+mod backups;
 mod candidate;
 mod damage;
 mod describe;

@@ -38,9 +38,8 @@ pub(super) struct Examined {
     pub events: Vec<Event>,
     /// The last revision before its history.
     pub revision_before: i64,
-    pub revision: i64,
-    /// Number of keys in each group at its end. Empty if the input may lack keys.
-    pub key_counts: BTreeMap<Keys, u64>,
+    /// Number of keys in each group at its end, unless the input may lack keys.
+    pub key_counts: Option<BTreeMap<Keys, u64>>,
 }
 
 /// What the passes over an opened input have found.
@@ -56,8 +55,9 @@ struct Found {
     affected_keys: (u64, Vec<KeyName>),
     file_damage: Vec<Finding>,
     revision_before: i64,
-    revision: i64,
-    key_counts: BTreeMap<Keys, u64>,
+    revision: Option<i64>,
+    is_only_setup: bool,
+    key_counts: Option<BTreeMap<Keys, u64>>,
 }
 
 pub(super) fn examine(
@@ -103,6 +103,8 @@ pub(super) fn examine(
     let covered = Covered {
         path,
         member: found.owner,
+        revision,
+        is_only_setup: found.is_only_setup,
         scope,
         span,
         first_written,
@@ -113,7 +115,7 @@ pub(super) fn examine(
     };
     let events = candidates.into_iter().filter_map(|(it, counted)| event(it, counted, &covered));
     let (revision_before, key_counts) = (found.revision_before, found.key_counts);
-    Ok(Examined { events: events.collect(), covered, revision_before, revision, key_counts })
+    Ok(Examined { events: events.collect(), covered, revision_before, key_counts })
 }
 
 /// Describes an input that cannot be read for the reason `finding`.
@@ -121,6 +123,8 @@ pub(super) fn unreadable(path: &Path, finding: String) -> Examined {
     let covered = Covered {
         path: path.to_owned(),
         member: None,
+        revision: None,
+        is_only_setup: false,
         scope: Scope::Unreadable,
         span: Span::default(),
         first_written: Bounds::default(),
@@ -131,7 +135,7 @@ pub(super) fn unreadable(path: &Path, finding: String) -> Examined {
     };
     let kind = EventKind::Damage { finding, affected_keys: 0, keys: Vec::new() };
     let events = Vec::from_iter(event(Candidate::new(kind, 400), None, &covered));
-    Examined { covered, events, revision_before: 0, revision: 0, key_counts: BTreeMap::new() }
+    Examined { covered, events, revision_before: 0, key_counts: None }
 }
 
 /// Returns `None` if it compares the records with the WAL, and one of them differs.
@@ -208,7 +212,8 @@ fn find(
         first_written,
         last_written,
         revision_before: ends.map_or(revision, |(first, _)| first.reached.saturating_sub(1)),
-        revision,
+        revision: (!input.is_wal_only()).then_some(revision),
+        is_only_setup: groups.is_setup() && groups.requests > 0,
         key_counts: key_counts(input, &groups),
     }))
 }
@@ -269,13 +274,13 @@ fn joined(changes: Ends, wal: Ends) -> (Position, Position) {
     )
 }
 
-fn key_counts(input: &Input, groups: &Groups<'_>) -> BTreeMap<Keys, u64> {
+fn key_counts(input: &Input, groups: &Groups<'_>) -> Option<BTreeMap<Keys, u64>> {
     // With a WAL, deletions of unknown outcome would count.
     let is_known = !input.has_holes() && input.wal().is_none_or(WalFacts::can_rebuild_db);
     let is_steady =
         |name| !matches!(name, GroupName::Objects(it) if it.is_background() || it.is_generated());
-    let groups = groups.all.iter().filter(|group| is_known && is_steady(group.name));
-    groups.map(|group| (group.name.keys(), group.live)).collect()
+    let groups = groups.all.iter().filter(|group| is_steady(group.name));
+    is_known.then(|| groups.map(|group| (group.name.keys(), group.live)).collect())
 }
 
 fn received_snapshot(gap: &HistoryGap, member: Option<Member>) -> Candidate {

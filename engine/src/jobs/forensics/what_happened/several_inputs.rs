@@ -7,8 +7,9 @@ use std::{
 };
 
 use super::{
-    Answer, Event, EventKind, Keys, Options,
-    candidate::{Candidate, weight_of},
+    Answer, Event, EventKind, Options,
+    backups::{Listed, events_between},
+    candidate::Candidate,
     history::Position,
     one_input::{Examined, event, examine, unreadable},
 };
@@ -18,18 +19,10 @@ use crate::{
         progress::Progress,
     },
     error::Error,
-    input::member::{self, InputKind},
-    jobs::{
-        PlainWords,
-        backup::catalog::{Depth, Shelf},
-        doctor::doctor,
-        refuse_moment,
-    },
+    input::member,
+    jobs::{PlainWords, doctor::doctor, refuse_moment},
     recovery::diagnose::cluster,
 };
-
-/// A group must lose this many keys between two backups, and half of its keys.
-const MIN_LOST_KEYS: u64 = 8;
 
 /// Lists the events in the history of `paths`, which are data dirs, backups, directories of backups
 /// or continuous archives. It reads all of each WAL, and what is left of a damaged db. Damage is an
@@ -45,7 +38,7 @@ pub fn what_happened(
     refuse_moment(&options.reading)?;
     let mut inputs = Vec::new();
     for path in paths {
-        inputs.extend(inputs_at(path, &options.reading, progress)?);
+        inputs.extend(Listed::at(path, &options.reading, progress)?);
     }
     let examined = examine_all(&inputs, options, progress)?;
 
@@ -54,7 +47,7 @@ pub fn what_happened(
     let comparison = (members.len() > 1)
         .then(|| doctor(&members, &[], &options.reading, progress, &PlainWords))
         .transpose()?;
-    Ok(combine(examined, comparison.as_ref(), options))
+    Ok(combine(&inputs, examined, comparison.as_ref(), options))
 }
 
 /// Like [`what_happened`], for a caller that already has the `diagnosis` of `paths`.
@@ -65,30 +58,17 @@ pub(crate) fn what_happened_given(
     progress: &dyn Progress,
 ) -> Result<Answer, Error> {
     let options = Options { reading: reading.clone(), ..Options::default() };
-    Ok(combine(examine_all(paths, &options, progress)?, Some(diagnosis), &options))
-}
-
-/// Returns the inputs in a directory of backups, or else `path` itself.
-fn inputs_at(
-    path: &Path,
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> Result<Vec<PathBuf>, Error> {
-    let mut inputs = Vec::new();
-    if InputKind::is_plain_directory(path, reading) {
-        let Shelf { items, archives, .. } = Shelf::of(path, Depth::Everything, reading, progress)?;
-        inputs.extend(items.into_iter().map(|item| item.file.path).chain(archives));
-    }
-    Ok(if inputs.is_empty() { vec![path.to_owned()] } else { inputs })
+    let inputs = Vec::from_iter(paths.iter().map(|path| Listed::alone(path)));
+    Ok(combine(&inputs, examine_all(&inputs, &options, progress)?, Some(diagnosis), &options))
 }
 
 fn examine_all(
-    paths: &[PathBuf],
+    inputs: &[Listed],
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Examined>, Error> {
     let (mut examined, mut errors) = (Vec::new(), Vec::new());
-    for path in paths {
+    for Listed { path, .. } in inputs {
         examined.push(examine(path, options, progress).unwrap_or_else(|error| {
             let input = unreadable(path, error.cause().to_string());
             errors.push(error);
@@ -96,18 +76,19 @@ fn examine_all(
         }));
         progress.go_on()?;
     }
-    match errors.len() == paths.len() {
+    match errors.len() == inputs.len() {
         true => errors.into_iter().next().map_or(Ok(examined), Err),
         false => Ok(examined),
     }
 }
 
 fn combine(
+    inputs: &[Listed],
     mut examined: Vec<Examined>,
     comparison: Option<&cluster::Answer>,
     options: &Options,
 ) -> Answer {
-    let mut events = fewer_keys(&examined);
+    let mut events = events_between(inputs, &examined);
     events.extend(comparison.into_iter().flat_map(|it| divergences(it, &examined)));
     let is_damage = |event: &Event| {
         matches!(event.kind, EventKind::Damage { .. } | EventKind::Divergence { .. })
@@ -116,7 +97,10 @@ fn combine(
     // A WAL names the users, and a longer history knows better what is routine.
     let mut best_first = Vec::from_iter(examined.iter_mut());
     best_first.sort_by_key(|it| {
-        Reverse((it.covered.wal_end.is_some(), it.revision.saturating_sub(it.revision_before)))
+        Reverse((
+            it.covered.wal_end.is_some(),
+            it.covered.revision.map(|last| last.saturating_sub(it.revision_before)),
+        ))
     });
     for input in best_first {
         let mut own = std::mem::take(&mut input.events);
@@ -136,7 +120,15 @@ fn combine(
         options.since.zip(time.not_after).is_none_or(|(since, end)| end.time >= since)
             && options.until.zip(time.not_before).is_none_or(|(until, start)| start.time <= until)
     });
-    events.sort_by_key(|event| (event.revisions_reached.0, event.span.first_entry));
+    // The revisions start anew after each rollback.
+    let place_of = |path: &Path| inputs.iter().position(|input| input.path == path);
+    let is_rollback = |event: &Event| matches!(event.kind, EventKind::Rollback { .. });
+    let rollbacks =
+        Vec::from_iter(events.iter().filter(|it| is_rollback(it)).map(|it| place_of(&it.path)));
+    events.sort_by_cached_key(|event| {
+        let timeline = rollbacks.iter().filter(|place| **place <= place_of(&event.path)).count();
+        (timeline, !is_rollback(event), event.revisions_reached.0, event.span.first_entry)
+    });
     Answer { integrity, inputs: examined.into_iter().map(|it| it.covered).collect(), events }
 }
 
@@ -146,7 +138,10 @@ fn is_same(one: &Event, other: &Event) -> bool {
         (one.revisions_reached, other.revisions_reached);
     let have_same_subject = match (&one.kind, &other.kind, &one.changes, &other.changes) {
         (EventKind::Restore { restore }, EventKind::Restore { restore: other }, ..) => {
-            return restore.bumped_to == other.bumped_to;
+            let starts = restore.first_start.zip(other.first_start);
+            return restore.bumped_to == other.bumped_to
+                && (restore.bumped_to.is_some()
+                    || starts.is_none_or(|(one, other)| one.whole() == other.whole()));
         }
         (EventKind::Compactions { .. }, EventKind::Compactions { .. }, ..) => true,
         (own, other_kind, Some(changes), Some(others)) => {
@@ -200,43 +195,4 @@ fn divergences(comparison: &cluster::Answer, examined: &[Examined]) -> Vec<Event
         event(candidate, None, covered)
     });
     events.collect()
-}
-
-/// Compares the keys of each input with those of the one before it, if a compaction has removed
-/// the history between them.
-fn fewer_keys(examined: &[Examined]) -> Vec<Event> {
-    let mut in_order = Vec::from_iter(examined.iter().filter(|it| !it.key_counts.is_empty()));
-    in_order.sort_by_key(|input| input.revision);
-    let mut events = Vec::new();
-    for [earlier, later] in in_order.array_windows().filter(|[a, b]| a.revision < b.revision_before)
-    {
-        let losses = earlier.key_counts.iter().map(|(keys, before)| {
-            (keys, *before, later.key_counts.get(keys).copied().unwrap_or_default())
-        });
-        let mut losses =
-            Vec::from_iter(losses.filter(|(_, before, after)| {
-                *before >= after + MIN_LOST_KEYS && *before >= 2 * after
-            }));
-        losses.sort_by_key(|(keys, before, after)| Reverse((before - after, keys.specificity())));
-
-        let mut listed: Vec<&Keys> = Vec::new();
-        for (keys, before, after) in losses.into_iter().take(1000) {
-            let is_shown =
-                later.events.iter().flat_map(|it| &it.changes).any(|changes| {
-                    changes.keys.overlaps(keys) && changes.deletions >= before - after
-                });
-            if is_shown || listed.iter().any(|other| other.overlaps(keys)) {
-                continue;
-            }
-            listed.push(keys);
-            let earlier_path = earlier.covered.path.clone();
-            let kind =
-                EventKind::FewerKeys { keys: keys.clone(), earlier: earlier_path, before, after };
-            let position = |reached| Position { reached, ..Position::default() };
-            let span = Some((position(earlier.revision), position(later.revision)));
-            let candidate = Candidate::new(kind, weight_of((before - after) as f32));
-            events.extend(event(Candidate { span, ..candidate }, None, &later.covered));
-        }
-    }
-    events
 }

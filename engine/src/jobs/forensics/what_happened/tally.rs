@@ -74,6 +74,7 @@ impl<'c, 'a> Tally<'c, 'a> {
             changes_of_all_keys: 0,
             parts: Vec::new(),
             users: Vec::new(),
+            lacks_users: false,
             clients: Vec::new(),
         };
         Some(Self {
@@ -128,6 +129,7 @@ impl<'c, 'a> Tally<'c, 'a> {
             }
         }
         changes.changes_of_all_keys = changes_so_far - self.changes_before;
+        changes.lacks_users |= change.user.is_none();
         if let Some(user) = change.user {
             add_name(&mut changes.users, &String::from_utf8_lossy(user));
         }

@@ -1,5 +1,7 @@
 //! Renders the section on what happened: the events in order, each with its place in time.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 
 use super::text::{count_of, path};
@@ -23,7 +25,10 @@ pub fn section(answer: &Answer, commands: &[Option<String>]) -> Markup {
     unusual.retain(|(event, _)| weights.get(MAX_EVENTS).is_none_or(|next| event.weight >= *next));
     unusual.truncate(MAX_EVENTS);
 
-    let axis = Axis::of(answer);
+    // Bars that all fill the axis would show nothing.
+    let axis = Axis::of(answer).filter(|axis| {
+        unusual.iter().any(|(event, _)| axis.extent(event).is_some_and(|(_, width)| width < 0.9))
+    });
     let has_several = answer.inputs.len() > 1;
     let list = |events: &[(&Event, &Option<String>)]| {
         html! { ol.events { @for (event, command) in events { (item(event, command.as_deref(), axis)) } } }
@@ -43,7 +48,7 @@ pub fn section(answer: &Answer, commands: &[Option<String>]) -> Markup {
             }
             @if count > 0 {
                 @if let Some(Axis { start, end }) = axis {
-                    div.axis { span { (format!("{start:.0}")) } span { (format!("{end:.0}")) } }
+                    div.axis { span { (format!("{start:.0}")) } span { (format!("{:.0}", end.plus(Duration::from_nanos(999_999_999)))) } }
                 }
                 (list(&unusual))
             }
@@ -61,7 +66,9 @@ fn item(event: &Event, command: Option<&str>, axis: Option<Axis>) -> Markup {
     let circumstances = event.circumstances();
     html! {
         li {
-            @if let Some(style) = axis.and_then(|axis| axis.bar(event)) { div.when { i style=(style) {} } }
+            @if let Some((left, width)) = axis.and_then(|axis| axis.extent(event)) {
+                div.when { i style=(format!("margin-left:{:.2}%;width:{:.2}%", 100.0 * left, 100.0 * width)) {} }
+            }
             p { @if let Some(place) = event.place() { b { (place) ": " } } bdi { (event) } }
             @if !circumstances.is_empty() { p.soft { bdi { (circumstances) } } }
             @if let Some(command) = command { code.key { (visible(command.as_bytes())) } }
@@ -85,13 +92,13 @@ impl Axis {
         (start < end).then_some(Self { start, end })
     }
 
-    /// Returns the style of the bar of `event`, or `None` unless its time has both bounds.
-    fn bar(self, event: &Event) -> Option<String> {
+    /// Returns the start and the width of the bar of `event` as shares of the axis, or `None` unless
+    /// its time has both bounds.
+    fn extent(self, event: &Event) -> Option<(f64, f64)> {
         let share =
             |time: Time| time.since(self.start).div_duration_f64(self.end.since(self.start));
         let (from, to) = event.span.time.not_before.zip(event.span.time.not_after)?;
         let width = (share(to.time) - share(from.time)).clamp(MIN_BAR, 1.0);
-        let left = share(from.time).min(1.0 - width);
-        Some(format!("margin-left:{:.2}%;width:{:.2}%", 100.0 * left, 100.0 * width))
+        Some((share(from.time).min(1.0 - width), width))
     }
 }

@@ -87,8 +87,14 @@ impl<'a> KeyDetector<'a> for Bursts<'a> {
         let mut record = |stretch| self.updates.add(Keys::one(key, change.object), stretch);
         match effect {
             Effect::Updated => {
-                let (writes, _) =
-                    self.of_keys.entry(key).or_insert_with(|| (Writes::default(), change.object));
+                let (writes, _) = self.of_keys.entry(key).or_insert_with(|| {
+                    // The put that has created the key may begin its burst.
+                    let mut writes = Writes::default();
+                    if let Some(creation) = observed.request_before {
+                        writes.add(creation, 1.0, Mark::default()).for_each(drop);
+                    }
+                    (writes, change.object)
+                });
                 writes.add(request, 1.0, Mark::default()).for_each(record);
             }
             Effect::Deleted => {
@@ -187,8 +193,12 @@ fn is_faster(burst: &Found<Mark>, writes_outside: f32, setup_end: u64, requests:
     let others_inside = ((last - first + 1) as f32 - burst.size).max(1.0);
     let outside = first.saturating_sub(setup_end) + requests.saturating_sub(last.max(setup_end));
     let others_outside = (outside as f32 - writes_outside).max(0.0);
-    let expected = others_outside * (burst.size / others_inside).min(MAX_RATE);
-    expected >= MIN_EXPECTED_WRITES && expected >= MIN_SPEEDUP * writes_outside
+    let rate = (burst.size / others_inside).min(MAX_RATE);
+    let expected = others_outside * rate;
+    // Without a quiet time before it, it may be routine that has ended.
+    let has_time_before = first.saturating_sub(setup_end) as f32 * rate >= MIN_EXPECTED_WRITES;
+    (has_time_before || rate >= MAX_RATE / 2.0)
+        && expected >= MIN_EXPECTED_WRITES.max(MIN_SPEEDUP * writes_outside)
 }
 
 /// Whether such keys have bursts of half its size at two other times.
