@@ -32,7 +32,8 @@ pub enum Source {
     /// The writer of a continuous archive measured the time, by asking the member before and after
     /// the write.
     Archive,
-    /// The time at which a WAL segment or a raft snapshot was last modified. It never selects a
+    /// The time at which a WAL segment or a raft snapshot was last modified, or a backup was
+    /// saved. It never selects a
     /// revision, because a copy of the files may have other times.
     File,
 }

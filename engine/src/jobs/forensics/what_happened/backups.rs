@@ -3,6 +3,7 @@
 use std::{
     cmp::Reverse,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use super::{
@@ -78,8 +79,11 @@ pub(super) fn events_between(listed: &[Listed], examined: &[Examined]) -> Vec<Ev
         let in_series = inputs[..place].iter().rfind(is_same_series);
         let Some(earlier) = in_series.or(inputs[..place].last()) else { continue };
 
-        let bound = |listed: &Listed| listed.saved.map(|time| Bound { time, source: Source::File });
-        let written = Bounds { not_before: bound(earlier.0), not_after: bound(later.0) };
+        let bound = |time| Bound { time, source: Source::File };
+        // The name of a backup has only whole seconds.
+        let latest = later.0.saved.map(|time| time.plus(Duration::from_secs(1)));
+        let written =
+            Bounds { not_before: earlier.0.saved.map(bound), not_after: latest.map(bound) };
         let [from, to] = [earlier, later].map(|(_, input)| Position {
             reached: input.covered.revision.unwrap_or_default(),
             written,
