@@ -9,6 +9,7 @@ use etcdsnap_engine::{
 const SALVAGE: &str = "`etcdsnap salvage` saves the data that is still readable";
 
 const SAVE_FROM_SERVER: &str = "etcdsnap save --endpoints URL OUT";
+const SAVE_FROM_LOCAL_SERVER: &str = "etcdsnap save --endpoints URL --data-dir DIR OUT";
 
 const ORPHANS: &str = "pass --orphan-leases with keep (etcd logs an error for each of these keys and never expires them), \
                        drop-keys (omits the keys) or detach (keeps the keys without their lease). To list all of the keys, pass \
@@ -52,7 +53,7 @@ pub fn advice(hint: Hint) -> String {
         Hint::MemberWithLog => "pass a member's data dir, without --no-wal".to_owned(),
         Hint::Log => "`etcdsnap wal` lists its entries".to_owned(),
         Hint::Info => "use `etcdsnap info`".to_owned(),
-        Hint::StopServer => format!("{} ({SAVE_FROM_SERVER})", diagnose::RUNNING),
+        Hint::StopServer => format!("{} ({SAVE_FROM_LOCAL_SERVER})", diagnose::RUNNING),
         Hint::EmptyValues => "dump the keys again without --keys-only. If the values really are empty, pass --allow-empty-values".to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
         Hint::BumpAndMark => "omit either --mark-compacted or --bump-revision 0".to_owned(),

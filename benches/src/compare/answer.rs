@@ -8,7 +8,7 @@ use super::{
     jobs::Job,
     live::Reads,
     machine::Machine,
-    measured::Measured,
+    measured::{Measured, median},
     stages::{self, Stage},
 };
 
@@ -77,6 +77,9 @@ pub struct JobAnswer {
     /// The version of the server, if the job starts one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd: Option<String>,
+    /// The level of the job `compress`, if the user has chosen it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub level: Option<i32>,
     /// The results of this program.
     #[serde(flatten)]
     pub ours: Figures,
@@ -88,9 +91,6 @@ pub struct JobAnswer {
     /// The name of the longest stage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limiting_stage: Option<String>,
-    /// Size of the snapshot that this program saved.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub saved_bytes: Option<u64>,
     /// The theoretical limit of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<LimitAnswer>,
@@ -126,6 +126,12 @@ pub struct Figures {
     /// The latency of reads from a live member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reads: Option<Reads>,
+    /// The median CPU time that the member used meanwhile, for all of its work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub etcd_cpu_seconds: Option<f64>,
+    /// Size of the snapshot that was saved or compressed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved_bytes: Option<u64>,
 }
 
 /// The shortest possible time for a job on this machine.
@@ -168,7 +174,7 @@ impl JobAnswer {
     ) -> Option<Self> {
         let mut measured = measured.into_iter();
         let (_, ours) = measured.next()?;
-        let (stages, saved_bytes) = (stages::summarize(&ours), ours.saved_bytes);
+        let stages = stages::summarize(&ours);
         let ours = Figures::new(ours)?;
         let median = ours.median_seconds;
         let (scaled, peers): (Vec<_>, Vec<_>) = measured.partition(|(one, _)| one.is_ours());
@@ -196,7 +202,7 @@ impl JobAnswer {
             bytes_per_second: bytes as f64 / median,
             limiting_stage: stages::limiting(&stages).map(|stage| stage.name.clone()),
             stages,
-            saved_bytes,
+            level: job.level,
             limit: limit.map(|(what, seconds)| LimitAnswer {
                 what,
                 seconds,
@@ -209,12 +215,27 @@ impl JobAnswer {
 }
 
 impl Figures {
+    /// Returns the times of the fastest and the slowest round, or `None` if there was only one.
+    pub(super) fn extremes(&self) -> Option<(f64, f64)> {
+        let [first, _, ..] = self.seconds[..] else { return None };
+        let widen = |(least, most): (f64, f64), one: &f64| (one.min(least), one.max(most));
+        Some(self.seconds.iter().fold((first, first), widen))
+    }
+
+    /// Whether neither program was faster than the other in all rounds.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let both = self.extremes().zip(other.extremes());
+        both.is_some_and(|(own, other)| own.0 <= other.1 && other.0 <= own.1)
+    }
+
     /// Returns `None` if the first round has not finished.
     pub(super) fn new(measured: Measured) -> Option<Self> {
         Some(Self {
             median_seconds: measured.median()?,
             rss_anon_bytes: measured.memory(),
             reads: Reads::new(&measured.reads),
+            etcd_cpu_seconds: median(&measured.server_cpu_seconds),
+            saved_bytes: measured.saved_bytes,
             seconds: measured.seconds,
         })
     }

@@ -42,6 +42,8 @@ struct Change {
     name: String,
     cache: Cache,
     etcd: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    level: Option<i32>,
     /// `None` for all cores.
     threads: Option<usize>,
     /// Size of the first benchmark's input.
@@ -141,6 +143,7 @@ impl Changes {
                 name: a.name.clone(),
                 cache: a.cache,
                 etcd: a.etcd.clone(),
+                level: a.level,
                 threads,
                 bytes,
                 before_seconds,
@@ -172,7 +175,8 @@ impl Change {
             Verdict::TooFewRounds => "too few rounds",
         };
         vec![
-            label(&self.name, self.etcd.as_deref(), self.cache) + &threads_suffix(self.threads),
+            label(&self.name, self.etcd.as_deref(), self.level, self.cache)
+                + &threads_suffix(self.threads),
             etcdsnap_engine::internal::text::size(self.bytes),
             format!("{:.3}", self.before_seconds),
             format!("{:.3}", self.after_seconds),

@@ -25,12 +25,16 @@ pub struct Job {
     pub more: &'static [&'static str],
     /// A server that runs during the job, and the command that gives it its data.
     pub beside: Option<(Peer, Member, Vec<OsString>)>,
+    /// The level of compression, if the user has chosen it.
+    pub level: Option<i32>,
+    /// The data dir of the server whose CPU time is measured.
+    pub server_data_dir: Option<PathBuf>,
 }
 
 impl Job {
     /// A job with one row, and without a server beside it.
     pub fn new(name: &'static str, ours: Contender, peers: Vec<Contender>) -> Self {
-        Self { name, ours, peers, more: &[], beside: None }
+        Self { name, ours, peers, more: &[], beside: None, level: None, server_data_dir: None }
     }
 
     /// The names of its rows.
@@ -73,7 +77,7 @@ pub const NAMES: [&str; 17] = [
     "restore",
     "restore-all",
     "compact",
-    "compress",
+    COMPRESS,
     "restore-serve",
     KUBE[0],
     KUBE[1],
@@ -84,6 +88,9 @@ pub const DEFAULT: [&str; 4] = [LIVE, "verify", "restore", "first-write"];
 
 /// The job that saves a snapshot of a file.
 pub const SAVE: &str = "save";
+
+/// The job that compresses a file, once for each level.
+pub const COMPRESS: &str = "compress";
 
 /// The jobs for files of Kubernetes clusters.
 pub const KUBE: [&str; 2] = ["kube-get", "kube-export"];
@@ -104,8 +111,14 @@ const SKIP_HASH_CHECK: &str = "--skip-hash-check";
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
 /// Returns all jobs for `input` that need no server. They write to `work`, except [`SAVE`], whose command still lacks its
-/// output. `program` is the path of this program.
-pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec<Job> {
+/// output. `program` is the path of this program, and `levels` are those of [`COMPRESS`].
+pub fn jobs(
+    program: &Path,
+    peers: &Peers,
+    input: Input<'_>,
+    levels: &[i32],
+    work: &Path,
+) -> Vec<Job> {
     // All programs must do the same work, so one old tool takes the bump from all.
     let bump = if peers.tools().all(Peer::can_bump) { BUMP } else { &[] };
     let all = Commands { program, peers, input, work, bump };
@@ -154,7 +167,6 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
             writing(all.ours("compact", &[db, &out])),
             &[bbolt_compact.collect(), tools(&|tool| all.defrag(tool))],
         ),
-        all.compress(),
         job("info", ours("info"), &[status()]),
         job("doctor", ours("doctor"), &[status()]),
         job(
@@ -163,6 +175,8 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
             &[tools(&|tool| all.restore(tool))],
         ),
     ];
+    let levels = levels.iter().copied().map(Some).chain(levels.is_empty().then_some(None));
+    jobs.extend(levels.map(|level| all.compress(level)));
     jobs.push(job(KUBE[0], all.kube("get").with(["pods", "-A"]), &[cat()]));
     jobs.push(job(KUBE[1], writing(all.kube("export").with([&out])), &[]));
     jobs
@@ -194,16 +208,20 @@ impl Commands<'_> {
         Contender { may_warn: true, ..Contender::new(OURS, words) }
     }
 
-    /// Both programs compress at level 1 with all cores. Without `-f`, zstd refuses a symlink.
-    fn compress(&self) -> Job {
+    /// Both programs compress with all cores, by default at level 1. Without `-f`, zstd refuses a symlink.
+    fn compress(&self, chosen_level: Option<i32>) -> Job {
+        let level = chosen_level.unwrap_or(1);
         let (given, out) = (self.input.given, self.work.join("out.zst"));
         let zstd = self.peers.named("zstd").map(|zstd| {
-            other(zstd, &["-1", "-T0", "-q", "-f", "-o"], &[&out, given])
+            other(zstd, &["--ultra", &format!("-{level}"), "-T0", "-q", "-f", "-o"], &[&out, given])
                 .making(vec![out.clone()])
                 .finishing(Finish::Sync(out.clone()))
         });
-        let ours = self.ours("save", &[given, &out]).with(["--compress=1"]).making(vec![out]);
-        Job::new("compress", ours, zstd.into_iter().collect())
+        let ours = self
+            .ours("save", &[given, &out])
+            .with([format!("--compress={level}")])
+            .making(vec![out]);
+        Job { level: chosen_level, ..Job::new(COMPRESS, ours, zstd.into_iter().collect()) }
     }
 
     fn restore(&self, tool: &Peer) -> Contender {

@@ -3,13 +3,15 @@
 use std::{
     fmt::Debug,
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::Result;
+use etcdsnap_engine::internal::datadir::OpenDb;
+use procfs::process::Process;
 use serde::Serialize;
 
 use super::{
@@ -21,6 +23,8 @@ use super::{
 
 /// The name of the job that takes the snapshot of a running server.
 pub const LIVE: &str = "save-live";
+/// The name of the job that copies the db of a running server directly.
+pub const DIRECT: &str = "save-direct";
 
 /// How long to read before each save.
 const BASELINE: Duration = Duration::from_millis(500);
@@ -47,6 +51,8 @@ pub struct LiveMember<'m> {
     pub revision: i64,
     /// The `ETCDCTL_*` variables that lead to it. Other users could read a password in a command line.
     pub connection: Variables,
+    /// Its data dir, if its db may be copied directly.
+    pub data_dir: Option<PathBuf>,
     /// Reads from it.
     pub probe: &'m dyn Probe,
 }
@@ -54,7 +60,7 @@ pub struct LiveMember<'m> {
 /// The reads of one period, over all rounds.
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
-    /// The time of each read until its answer or its error.
+    /// The time of each read that was answered.
     seconds: Vec<f64>,
     failed: usize,
 }
@@ -76,12 +82,12 @@ pub struct Latency {
     pub count: usize,
     /// How many of them ended with an error.
     pub failed: usize,
-    /// The median.
-    pub p50_seconds: f64,
-    /// The 99th percentile.
-    pub p99_seconds: f64,
-    /// The slowest read.
-    pub max_seconds: f64,
+    /// The median of the answered reads; `None` if all have failed, as they do on a learner.
+    pub p50_seconds: Option<f64>,
+    /// Their 99th percentile.
+    pub p99_seconds: Option<f64>,
+    /// The slowest of them.
+    pub max_seconds: Option<f64>,
 }
 
 impl Samples {
@@ -90,8 +96,10 @@ impl Samples {
         let mut samples = Self::default();
         loop {
             let start = Instant::now();
-            samples.failed += usize::from(probe.read().is_err());
-            samples.seconds.push(start.elapsed().as_secs_f64());
+            match probe.read() {
+                Ok(()) => samples.seconds.push(start.elapsed().as_secs_f64()),
+                Err(_) => samples.failed += 1,
+            }
             thread::sleep(PAUSE);
             if is_over() {
                 return samples;
@@ -111,12 +119,13 @@ impl Samples {
         let percentile = |percent: usize| {
             sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
         };
-        Some(Latency {
-            count: sorted.len(),
+        let count = sorted.len() + self.failed;
+        (count > 0).then(|| Latency {
+            count,
             failed: self.failed,
-            p50_seconds: percentile(50)?,
-            p99_seconds: percentile(99)?,
-            max_seconds: percentile(100)?,
+            p50_seconds: percentile(50),
+            p99_seconds: percentile(99),
+            max_seconds: percentile(100),
         })
     }
 }
@@ -143,12 +152,24 @@ pub fn with_reads(probe: &dyn Probe, save: impl FnOnce() -> Result<()>) -> Resul
     Ok([before, during])
 }
 
-/// This program and each etcdctl take a snapshot with `flags`. etcdctl always writes into `work`. The command of this
-/// program still lacks its output.
+/// Returns the CPU time that the server on `data_dir` has used since its start, or `None` if it cannot be seen.
+pub fn server_cpu_seconds(data_dir: &Path) -> Option<f64> {
+    let stat = Process::new(OpenDb::open(data_dir).ok()?.lock_holder()?.id).ok()?.stat().ok()?;
+    Some((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
+}
+
+/// Returns the name of the job for a server whose `data_dir` may be known.
+pub fn name(data_dir: Option<&Path>) -> &'static str {
+    data_dir.map_or(LIVE, |_| DIRECT)
+}
+
+/// This program and each etcdctl take a snapshot with `flags`. This program copies the db directly if it gets the
+/// `data_dir`. etcdctl always writes into `work`. The command of this program still lacks its output.
 pub fn job<'p>(
     program: &Path,
     etcdctls: impl IntoIterator<Item = &'p Peer>,
     (flags, variables): (&[&str], &Variables),
+    data_dir: Option<&Path>,
     work: &Path,
 ) -> Job {
     let (save, out) = ([&["snapshot", "save"], flags].concat(), work.join("out.db"));
@@ -157,5 +178,9 @@ pub fn job<'p>(
         let outputs = vec![out.clone(), out.with_extension("db.part")];
         connected(other(etcdctl, &save, &[&out]).making(outputs))
     });
-    Job::new(LIVE, connected(Contender::new(OURS, words_of(program, &save, &[]))), theirs.collect())
+    let direct =
+        data_dir.iter().flat_map(|dir| [Path::new("--live"), Path::new("--data-dir"), dir]);
+    let ours = connected(Contender::new(OURS, words_of(program, &save, &[]))).with(direct);
+    let server_data_dir = data_dir.map(Path::to_owned);
+    Job { server_data_dir, ..Job::new(name(data_dir), ours, theirs.collect()) }
 }

@@ -17,6 +17,8 @@ pub struct Measured {
     pub stages: Vec<Vec<Event>>,
     /// The reads from a live member before and during the commands.
     pub reads: [Samples; 2],
+    /// The CPU time that the server used meanwhile, for all of its work.
+    pub server_cpu_seconds: Vec<f64>,
     /// Size of the last snapshot that was saved.
     pub saved_bytes: Option<u64>,
     /// Why the contender failed. It then takes no further part.

@@ -36,6 +36,7 @@ pub struct Job {
     #[serde(default)]
     pub cache: Cache,
     pub etcd: Option<String>,
+    pub level: Option<i32>,
     seconds: Vec<f64>,
     #[serde(default)]
     scaling: Vec<Scaled>,
@@ -111,7 +112,7 @@ impl fmt::Display for File {
 impl Job {
     /// Returns the name with the conditions.
     pub fn label(&self) -> String {
-        label(&self.name, self.etcd.as_deref(), self.cache)
+        label(&self.name, self.etcd.as_deref(), self.level, self.cache)
     }
 
     /// Returns the times with all cores, and then with each number of threads.

@@ -19,9 +19,9 @@ use super::{
     command::{self, Launch},
     contender::Contender,
     form::{self, Form},
-    jobs::{DEFAULT, Input, Job, KUBE, SAVE, jobs},
+    jobs::{COMPRESS, DEFAULT, Input, Job, KUBE, SAVE, jobs},
     limits::Limits,
-    live::{self, LIVE, LiveMember, Probe},
+    live::{self, DIRECT, LIVE, LiveMember, Probe},
     machine::{Machine, load_average},
     measured::Measured,
     peers::{Peers, YARDSTICKS},
@@ -135,18 +135,30 @@ fn wanted_jobs(subject: &Subject<'_>, options: &Options, peers: &Peers) -> Resul
         return Err(anyhow!("no job {job}; there are {}", names().join(", ")));
     }
     let has = |names: &[&str]| jobs.iter().any(|job| names.contains(&job.as_str()));
+    let has_save = has(&[SAVE, LIVE, DIRECT]);
+    if saving.levels.len() > 1 {
+        ensure!(
+            !has_save && !saving.is_requested() && !matches!(subject, Subject::Live(_)),
+            "a save takes one level of compression: compare several with --job {COMPRESS} on a backup"
+        );
+        if jobs.is_empty() {
+            return Ok(vec![COMPRESS.to_owned()]);
+        }
+    }
+    let has_unused_level = !saving.levels.is_empty() && !has(&[COMPRESS]);
     ensure!(
-        jobs.is_empty() || !saving.is_requested() || has(&[SAVE, LIVE]),
-        "only the jobs {SAVE} and {LIVE} use the options of `save`: add one of them to --job"
+        jobs.is_empty() || has_save || !(saving.is_requested() || has_unused_level),
+        "only the jobs {SAVE}, {LIVE} and {DIRECT} use the options of `save`: add one of them to --job"
     );
 
     match subject {
-        Subject::Live(_) => {
+        Subject::Live(member) => {
+            let name = live::name(member.data_dir.as_deref());
             ensure!(
-                jobs.iter().all(|job| job == LIVE),
-                "the only job for a running member is {LIVE}: measure the others with one of its backups"
+                jobs.iter().all(|job| job == name),
+                "the only job for a running member is {LIVE}, or {DIRECT} with --data-dir: measure the others with one of its backups"
             );
-            return Ok(vec![LIVE.to_owned()]);
+            return Ok(vec![name.to_owned()]);
         }
         Subject::Scaled(..) => ensure!(
             !has(&KUBE),
@@ -163,7 +175,8 @@ fn wanted_jobs(subject: &Subject<'_>, options: &Options, peers: &Peers) -> Resul
     }
 
     // `save-live` needs a server, and data without authentication.
-    let needs_save = peers.named("etcd").is_none() || saving.is_requested();
+    let needs_save =
+        peers.named("etcd").is_none() || saving.is_requested() || !saving.levels.is_empty();
     Ok(DEFAULT.into_iter().chain(needs_save.then_some(SAVE)).map(str::to_owned).collect())
 }
 
@@ -257,11 +270,16 @@ impl Bench<'_> {
             jobs: Vec::new(),
             failures: Vec::new(),
         };
-        let mut job =
-            live::job(program, self.peers.etcdctls(), (&[], &member.connection), self.work);
+        let mut job = live::job(
+            program,
+            self.peers.etcdctls(),
+            (&[], &member.connection),
+            member.data_dir.as_deref(),
+            self.work,
+        );
         if saving.is_encrypted && !allows_plaintext {
             file.failures.extend(job.peers.drain(..).map(|etcdctl| Failure {
-                job: LIVE.to_owned(),
+                job: job.name.to_owned(),
                 who: etcdctl.label(),
                 why: "it would write an unencrypted snapshot. To allow that, set --dir to a trusted directory".to_owned(),
             }));
@@ -275,10 +293,10 @@ impl Bench<'_> {
 
     /// Gives a save its output, and makes a save or a restore report its stages.
     fn completed(&self, mut job: Job) -> Job {
-        if [SAVE, LIVE].contains(&job.name) {
+        if [SAVE, LIVE, DIRECT].contains(&job.name) {
             job.ours = self.options.saving.apply(job.ours, &self.output);
         }
-        if [SAVE, LIVE, "restore"].contains(&job.name) {
+        if [SAVE, LIVE, DIRECT, "restore"].contains(&job.name) {
             job.ours = job.ours.with([stages::FLAG]);
         }
         if self.options.jobs.is_empty() {
@@ -343,7 +361,7 @@ impl Bench<'_> {
         let db =
             if copied && !is_bare { self.write_bare(path, &bare).map(|()| &bare)? } else { path };
         let input = Input { given: path, db, form };
-        let mut jobs = jobs(program, &self.peers, input, self.work);
+        let mut jobs = jobs(program, &self.peers, input, &self.options.saving.levels, self.work);
         jobs.extend(serving::jobs(program, &self.peers, path, self.work)?);
         jobs.retain(|job| job.rows().any(is_wanted));
         for job in jobs {
@@ -394,7 +412,11 @@ impl Bench<'_> {
         let ended = self.rounds(job, cache, source, &mut measured, &mut limits);
         file.failures.extend(measured.iter().filter_map(|(one, measured)| {
             let why = measured.failure.clone()?;
-            Some(Failure { job: label(job.name, job.etcd(), cache), who: one.label(), why })
+            Some(Failure {
+                job: label(job.name, job.etcd(), job.level, cache),
+                who: one.label(),
+                why,
+            })
         }));
         for (number, name) in job.rows().enumerate().filter(|(_, name)| self.is_wanted(name)) {
             let row = measured.iter().map(|(one, measured)| (one.clone(), measured.row(number)));
@@ -419,7 +441,7 @@ impl Bench<'_> {
         measured: &mut [(Contender, Measured)],
         limits: &mut Limits,
     ) -> Result<()> {
-        let name = label(job.name, job.etcd(), cache);
+        let name = label(job.name, job.etcd(), job.level, cache);
         let mut files = Vec::new();
         if let Source::File(input) = source {
             files = input.form.files(input.given);
@@ -434,8 +456,17 @@ impl Bench<'_> {
                 self.progress.go_on()?;
                 (self.tell)(&format!("round {round}: {name} by {}", contender.label()));
                 contender.prepare(&files, cache)?;
+                let server_cpu = || live::server_cpu_seconds(job.server_data_dir.as_ref()?);
+                let before = server_cpu();
                 match self.run(contender, source, measured) {
-                    Ok(()) => {}
+                    Ok(()) => {
+                        if let (COMPRESS, [output, ..]) = (job.name, &contender.outputs[..]) {
+                            measured.saved_bytes = Some(fs::metadata(output)?.len());
+                        }
+                        let used = server_cpu().zip(before).map(|(after, before)| after - before);
+                        // A negative time belongs to a server that has restarted.
+                        measured.server_cpu_seconds.extend(used.filter(|used| *used >= 0.0));
+                    }
                     Err(error) if contender.is_ours() && !error.is::<NotServing>() => {
                         return Err(error);
                     }

@@ -22,8 +22,10 @@ use super::{command::Variables, contender::Contender};
 /// The options of `save`.
 #[derive(Clone, Debug, Default)]
 pub struct Saving {
-    /// Flags for compression and encryption.
+    /// Flags for compression and encryption, apart from a level.
     pub flags: Vec<OsString>,
+    /// The levels of compression. A save takes only one, but the job `compress` compares several.
+    pub levels: Vec<i32>,
     /// The variable with the passphrase, if there is one.
     pub variables: Variables,
     /// Whether the flags ask for encryption.
@@ -44,7 +46,7 @@ pub enum Output {
 }
 
 impl Saving {
-    /// Whether the user has passed any option of `save`.
+    /// Whether the user has passed an option that only `save` uses.
     pub fn is_requested(&self) -> bool {
         !self.flags.is_empty() || self.destination.is_some()
     }
@@ -93,7 +95,8 @@ impl Saving {
     pub(super) fn apply(&self, mut save: Contender, output: &Output) -> Contender {
         save.variables.0.extend(self.variables.0.clone());
         save.saved = Some(output.clone());
-        save.with([output.path()]).with(&self.flags)
+        let level = self.levels.first().map(|level| format!("--compress={level}"));
+        save.with([output.path()]).with(&self.flags).with(level)
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
     command::Variables,
     contender::{Contender, Finish, OURS, Until},
     jobs::{BUMP, CRASH, Job, NAMES, NO_BUMP, other, words_of},
-    live::{self, LIVE},
+    live::{self, DIRECT, LIVE},
     peers::{Installation, Peer, Peers},
     server::Member,
 };
@@ -34,7 +34,7 @@ const OUTAGES: [Outage; 3] = [
 pub fn names() -> Vec<&'static str> {
     let rows = OUTAGES.iter().flat_map(|one| [&one.name].into_iter().chain(one.more));
     let more = rows.copied().filter(|name| !NAMES.contains(name));
-    NAMES.into_iter().chain(more).chain([LIVE]).chain(CRASH).collect()
+    NAMES.into_iter().chain(more).chain([LIVE, DIRECT]).chain(CRASH).collect()
 }
 
 /// Returns the jobs for the snapshot `input`. They write to `work`, which must be private.
@@ -47,7 +47,10 @@ pub fn jobs(program: &Path, peers: &Peers, input: &Path, work: &Path) -> Result<
         jobs.extend(OUTAGES.iter().map(|outage| all.outage(outage, &members[..outage.members])));
         let [mut member, ..] = members;
         member.data = work.join("served");
-        jobs.push(all.live(member)?);
+        jobs.extend([
+            all.live(member.clone(), None)?,
+            all.live(member.clone(), Some(&member.data))?,
+        ]);
     }
     Ok(jobs)
 }
@@ -100,10 +103,11 @@ impl Commands<'_> {
     }
 
     /// All clients take the snapshot of one running server. curl discards the stream, so it shows the speed of the server.
-    fn live(&self, member: Member) -> Result<Job> {
+    fn live(&self, member: Member, data_dir: Option<&Path>) -> Result<Job> {
         let flags = ["--endpoints", &member.endpoint(), "--command-timeout", "1h"];
         let connection = (&flags[..], &Variables::default());
-        let mut job = live::job(self.program, &self.installation.etcdctl, connection, self.work);
+        let mut job =
+            live::job(self.program, &self.installation.etcdctl, connection, data_dir, self.work);
         // An empty message in the framing of gRPC.
         let request = self.work.join("request");
         fs::write(&request, [0; 5])?;
@@ -114,7 +118,7 @@ impl Commands<'_> {
                 .with(["--unix-socket".as_ref(), member.socket().as_path()])
                 .with(["http://localhost/etcdserverpb.Maintenance/Snapshot"])
         });
-        job.peers.extend(curl);
+        job.peers.extend(curl.filter(|_| data_dir.is_none()));
         let restore = ["restore", "-q", "--skip-hash-check", NO_BUMP, "--data-dir"];
         let restore = words_of(self.program, &restore, &[&member.data, self.input]);
         Ok(Job { beside: Some((self.etcd.clone(), member, restore)), ..job })

@@ -9,10 +9,11 @@ use etcdsnap_engine::{
 };
 
 use super::{
-    answer::{Answer, Failure, Figures, FileAnswer, JobAnswer, ScaledAnswer},
+    answer::{Answer, Failure, Figures, FileAnswer, JobAnswer, PeerAnswer, ScaledAnswer},
     cache::Cache,
     contender::OURS,
-    live::{LIVE, Latency, Reads},
+    jobs::COMPRESS,
+    live::{DIRECT, LIVE, Latency, Reads},
     machine::Machine,
     peers::YARDSTICKS,
 };
@@ -61,14 +62,15 @@ impl Answer {
 
 impl JobAnswer {
     fn label(&self) -> String {
-        label(self.name, self.etcd.as_deref(), self.cache)
+        label(self.name, self.etcd.as_deref(), self.level, self.cache)
     }
 }
 
 /// Names a job with the conditions that distinguish it from others of its name.
-pub fn label(name: &str, etcd: Option<&str>, cache: Cache) -> String {
+pub fn label(name: &str, etcd: Option<&str>, level: Option<i32>, cache: Cache) -> String {
+    let level = level.map(|level| format!(", level {level}")).unwrap_or_default();
     let etcd = etcd.map(|version| format!(" {version}")).unwrap_or_default();
-    format!("{name}{etcd}{}", if cache == Cache::Cold { ", cold" } else { "" })
+    format!("{name}{etcd}{level}{}", if cache == Cache::Cold { ", cold" } else { "" })
 }
 
 fn machine(machine: &Machine, peers: &[String]) -> [Block; 2] {
@@ -119,7 +121,7 @@ fn brief_table(jobs: &[JobAnswer]) -> Block {
     let rows = jobs.iter().flat_map(|job| {
         let has_twin = jobs.iter().any(|other| other.name == job.name && other.etcd != job.etcd);
         let ours = [
-            label(job.name, job.etcd.as_deref().filter(|_| has_twin), job.cache),
+            label(job.name, job.etcd.as_deref().filter(|_| has_twin), job.level, job.cache),
             format!("{:.3}", job.ours.median_seconds),
             rate(job.bytes_per_second),
         ];
@@ -127,7 +129,7 @@ fn brief_table(jobs: &[JobAnswer]) -> Block {
             let has_twin = job.peers.iter().filter(|other| other.who == peer.who).count() > 1;
             let version = if has_twin { peer.version.as_str() } else { "" };
             let seconds = format!("{:.3}", peer.figures.median_seconds);
-            [format!("{} {version}", peer.who), seconds, ratio(peer.ratio)]
+            [format!("{} {version}", peer.who), seconds, ratio(&job.ours, peer)]
         });
         beside(ours, peers.collect())
     });
@@ -148,7 +150,12 @@ fn file(file: &FileAnswer, rounds: usize, detail: Detail) -> Vec<Block> {
     for Failure { job, who, why } in &file.failures {
         blocks.push(Block::Line(format!("{job} has no result for {who}: {why}")));
     }
-    blocks.extend(file.jobs.iter().flat_map(|job| stages(job).into_iter().chain(reads(job))));
+    blocks.extend(
+        file.jobs
+            .iter()
+            .flat_map(|job| [stages(job), server_cpu(job), reads(job)].into_iter().flatten()),
+    );
+    blocks.extend(compression(file));
     blocks.extend(scaling(&file.jobs));
     blocks
 }
@@ -166,7 +173,7 @@ fn unequal_work(file: &FileAnswer) -> impl Iterator<Item = &'static str> {
             "The peer of verify is `snapshot status`, which skips the checksum.",
         ),
         (
-            compared().any(|job| job.name == LIVE && is_packed(job)),
+            compared().any(|job| [LIVE, DIRECT].contains(&job.name) && is_packed(job)),
             "etcdctl only writes a plain snapshot, to --dir or the temporary directory.",
         ),
         (
@@ -192,7 +199,10 @@ fn stages(job: &JobAnswer) -> Vec<Block> {
     });
     let meaning = match limiting.as_str() {
         "receive" => " (the member, the network and SHA-256)",
-        "write" if job.saved_bytes.is_some() => " (compression, encryption and the destination)",
+        "copy" => " (SHA-256, the db file and the destination)",
+        "write" if job.ours.saved_bytes.is_some() => {
+            " (compression, encryption and the destination)"
+        }
         "sync" => " (the disk)",
         "other" => " (starting, connecting and finishing)",
         _ => "",
@@ -201,13 +211,49 @@ fn stages(job: &JobAnswer) -> Vec<Block> {
     let mut blocks = vec![
         Block::GAP,
         Block::Line(format!("{name} is limited by the stage {limiting}{meaning}")),
-        Block::table(&["STAGE", "SECONDS", "SHARE", "BYTES/S"], rows),
+        Block::table(&["STAGE", "SECONDS", "SHARE", "INPUT BYTES/S"], rows),
     ];
-    blocks.extend(
-        job.saved_bytes
-            .map(|bytes| Block::Line(format!("The saved snapshot has {}.", size(bytes)))),
-    );
+    // The rates count the bytes of the db, so they exceed what reaches the destination.
+    let writing = job.stages.iter().filter(|stage| ["write", "sync"].contains(&&*stage.name));
+    let seconds: f64 = writing.map(|stage| stage.seconds).sum();
+    blocks.extend(job.ours.saved_bytes.map(|bytes| {
+        let has_written =
+            job.stages.iter().any(|stage| stage.name == "write" && stage.seconds > 0.0);
+        let speed =
+            has_written.then(|| format!(", and was stored at {}", rate(bytes as f64 / seconds)));
+        Block::Line(format!("The saved snapshot has {}{}.", size(bytes), speed.unwrap_or_default()))
+    }));
     blocks
+}
+
+/// Shows the size and the time of each level of compression, if they were measured.
+fn compression(file: &FileAnswer) -> Vec<Block> {
+    let row = |job: &JobAnswer, who: &str, figures: &Figures| {
+        let bytes = figures.saved_bytes?;
+        let share = format!("{:.1}%", 100.0 * bytes as f64 / file.bytes as f64);
+        let seconds = format!("{:.3}", figures.median_seconds);
+        Some(vec![job.label(), who.to_owned(), size(bytes), share, seconds])
+    };
+    let jobs = file.jobs.iter().filter(|job| job.name == COMPRESS);
+    let rows = Vec::from_iter(jobs.flat_map(|job| {
+        let peers = job.peers.iter().filter_map(move |peer| row(job, &peer.who, &peer.figures));
+        row(job, OURS, &job.ours).into_iter().chain(peers)
+    }));
+    if rows.is_empty() {
+        return Vec::new();
+    }
+    let headers = ["JOB", "PROGRAM", "SIZE", "OF THE DB", "SECONDS"];
+    vec![Block::GAP, Block::table(&headers, rows.into_iter())]
+}
+
+/// Shows how much CPU time the member used during the saves of each program.
+fn server_cpu(job: &JobAnswer) -> Vec<Block> {
+    let peers = job.peers.iter().map(|peer| (peer.who.as_str(), &peer.figures));
+    let times = [(OURS, &job.ours)].into_iter().chain(peers).filter_map(|(who, figures)| {
+        Some(format!("{:.2} s with {who}", figures.etcd_cpu_seconds?))
+    });
+    let times = Vec::from_iter(times).join(", ");
+    Vec::from_iter((!times.is_empty()).then(|| Block::Line(format!("CPU time of etcd: {times}."))))
 }
 
 /// Shows the latency of reads from a live member.
@@ -216,7 +262,9 @@ fn reads(job: &JobAnswer) -> Vec<Block> {
     let row = |period: String, latency: &Latency| {
         let times = [latency.p50_seconds, latency.p99_seconds, latency.max_seconds];
         let counts = [period, latency.count.to_string(), latency.failed.to_string()];
-        counts.into_iter().chain(times.map(|seconds| format!("{:.1}", seconds * 1e3))).collect()
+        let millis =
+            |time: Option<f64>| time.map_or("-".to_owned(), |it| format!("{:.1}", it * 1e3));
+        counts.into_iter().chain(times.map(millis)).collect()
     };
     let rows = |(who, Reads { before, during }): (&str, &Reads)| {
         [row(format!("before {who}"), before), row(format!("during {who}"), during)]
@@ -232,8 +280,12 @@ fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", size(bytes_per_second as u64))
 }
 
-fn ratio(ratio: f64) -> String {
-    format!("{ratio:.*}", if ratio < 1.0 { 2 } else { 1 })
+/// A ratio of rounds that overlap would mostly show what else the machine was doing.
+fn ratio(ours: &Figures, PeerAnswer { figures, ratio, .. }: &PeerAnswer) -> String {
+    match ours.overlaps(figures) {
+        true => "no clear difference".to_owned(),
+        false => format!("{ratio:.*}", if *ratio < 1.0 { 2 } else { 1 }),
+    }
 }
 
 /// Shows the seconds and the speedup of each job for each number of threads, if they were measured.
@@ -264,7 +316,7 @@ fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
             format!("{:.3}", peer.figures.median_seconds),
             spread(&peer.figures),
             size(peer.figures.rss_anon_bytes),
-            ratio(peer.ratio),
+            ratio(&job.ours, peer),
         ]
     });
     let limit = job.limit.iter().map(|limit| {
@@ -285,11 +337,9 @@ fn beside<const N: usize>(ours: [String; N], mut others: Vec<[String; N]>) -> Ve
 }
 
 /// The distance between the fastest and the slowest round, as a share of the median. One round shows none.
-fn spread(Figures { seconds, median_seconds, .. }: &Figures) -> String {
-    let [first, _, ..] = seconds[..] else { return "-".to_owned() };
-    let (least, most) =
-        seconds.iter().fold((first, first), |(least, most), one| (one.min(least), one.max(most)));
-    format!("{:.0}%", 100.0 * (most - least) / median_seconds)
+fn spread(figures: &Figures) -> String {
+    let Some((least, most)) = figures.extremes() else { return "-".to_owned() };
+    format!("{:.0}%", 100.0 * (most - least) / figures.median_seconds)
 }
 
 /// Shows the time of each job for each size of the file, if there are several. A time per byte would mislead, because
@@ -312,17 +362,32 @@ fn growth(files: &[FileAnswer]) -> Vec<Block> {
 mod tests {
     use super::*;
 
+    fn figures(seconds: &[f64]) -> Figures {
+        Figures {
+            median_seconds: 2.0,
+            seconds: seconds.into(),
+            rss_anon_bytes: 0,
+            reads: None,
+            etcd_cpu_seconds: None,
+            saved_bytes: None,
+        }
+    }
+
     #[test]
     fn the_spread_needs_two_rounds() {
-        let of = |seconds: &[f64]| {
-            spread(&Figures {
-                median_seconds: 2.0,
-                seconds: seconds.into(),
-                rss_anon_bytes: 0,
-                reads: None,
-            })
-        };
+        let of = |seconds: &[f64]| spread(&figures(seconds));
         assert_eq!([of(&[2.0, 2.4, 1.9]), of(&[2.0])], ["25%", "-"]);
+    }
+
+    #[test]
+    fn rounds_that_overlap_give_no_ratio() {
+        let against = |seconds: &[f64]| {
+            let (who, version, command) = Default::default();
+            let peer = PeerAnswer { who, version, command, figures: figures(seconds), ratio: 1.5 };
+            ratio(&figures(&[1.9, 2.0, 2.8]), &peer)
+        };
+        assert_eq!(against(&[2.7, 3.0, 3.1]), "no clear difference");
+        assert_eq!(against(&[2.9, 3.0, 3.1]), "1.5");
     }
 
     #[test]

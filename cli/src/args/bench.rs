@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdsnap_benches::compare::Synthetic;
 
-use super::{Connection, Packing};
+use super::Connection;
 
 /// The arguments that choose another subject than a running member, or that need a file.
 const NOT_LIVE: [&str; 9] =
@@ -70,9 +70,15 @@ pub struct Bench {
     /// Each snapshot gets a new hidden name there, and is removed afterwards. Existing backups are never touched.
     #[arg(long, value_name = "OUT")]
     pub destination: Option<PathBuf>,
-    /// Compression and encryption of the saved snapshots.
-    #[command(flatten)]
-    pub packing: Packing,
+    /// Compress the saved snapshots with zstd. With several levels, separated by commas, compare their sizes and times.
+    #[arg(long, value_name = "LEVEL", num_args = 0..=1, require_equals = true, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..=22))]
+    pub compress: Option<Vec<i32>>,
+    /// Compress the saved snapshots, and encrypt them with age for this public key or file of public keys. Can be repeated.
+    #[arg(long, value_name = "RECIPIENT")]
+    pub encrypt: Vec<String>,
+    /// Compress the saved snapshots, and encrypt them with a passphrase from the terminal or from ETCDSNAP_PASSPHRASE.
+    #[arg(long, conflicts_with = "encrypt")]
+    pub passphrase: bool,
     /// Omit free pages from the saved snapshots.
     #[arg(long)]
     pub compact: bool,
@@ -85,6 +91,11 @@ pub struct Bench {
     /// If you pass several --endpoints, measure the healthiest member.
     #[arg(long, conflicts_with_all = NOT_LIVE)]
     pub any: bool,
+    /// The data dir of the running member, to measure a direct copy of its db and the CPU time of etcd.
+    ///
+    /// etcd counts each direct copy as a failed request, so the benchmark can fire its alert on failed gRPC requests.
+    #[arg(long, value_name = "DIR", conflicts_with_all = NOT_LIVE)]
+    pub data_dir: Option<PathBuf>,
     /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower, and 2 if it may be slower.
     #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"], conflicts_with_all = SAVE_OPTIONS)]
     pub compare: Vec<PathBuf>,
@@ -94,7 +105,7 @@ impl Bench {
     /// Whether to measure a running member. The ETCDCTL_* variables alone are not enough, so that they
     /// cannot put load on a cluster by accident.
     pub fn is_live(&self, connection: &Connection) -> bool {
-        self.live || self.any || !connection.given.is_empty()
+        self.live || self.any || self.data_dir.is_some() || !connection.given.is_empty()
     }
 
     /// Whether an argument requires a file, which rules out measuring a running member.

@@ -101,7 +101,7 @@ const BENCH_HELP: &str = "By default, bench measures verify, restore, first-writ
 With --endpoints, bench measures only the backup of that member, and the latency of reads before and during each save. It never writes to the cluster.
 
 The basic jobs are status, hashkv, status-skip-hash and hashkv-skip-hash (with --skip-hash-check), check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
-compact, compress and save-live (from a running server).
+compact, compress, save-live (from a running server) and save-direct (from its db file).
 
 Three jobs restore with a bumped revision and then start etcd. The first-write job measures the time from the start of the restore until etcd accepts a write, etcd-start excludes the restore from that time, and compacted measures the time until etcd has finished compacting. Append -3 to these names to use three members. The jobs restore-serve and etcd-start-plain start etcd after a restore with default options. The other jobs are info, doctor, \
 recover, kube-get and kube-export.
@@ -143,7 +143,7 @@ pub struct Arguments {
 pub enum Command {
     /// Save a snapshot of a running, stopped or crashed member.
     #[command(
-        override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap save [OPTIONS] --endpoints <URL> <OUT>",
+        override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap save [OPTIONS] --endpoints <URL> [--data-dir <DIR>] <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),
@@ -362,7 +362,7 @@ pub enum Command {
 pub enum Snapshot {
     /// Save a snapshot of a running, stopped or crashed member.
     #[command(
-        override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap snapshot save [OPTIONS] --endpoints <URL> <OUT>",
+        override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap snapshot save [OPTIONS] --endpoints <URL> [--data-dir <DIR>] <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),

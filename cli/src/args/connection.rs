@@ -167,23 +167,26 @@ impl Connection {
     pub fn check_use(&self, command: &Command) -> Result<Option<String>> {
         let Some((first_flag, _)) = self.given.first() else { return Ok(None) };
         match command {
-            Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => match save.source()? {
-                None => Ok(None),
-                // The path may be a password that was meant for the flag before it.
-                Some(_)
-                    if self
-                        .given
-                        .iter()
-                        .any(|(flag, _)| ["--user", "--password"].contains(flag)) =>
-                {
-                    Err(anyhow!(
-                        "pass either {first_flag} or an input path, not both. Specify a password with --user NAME:PASSWORD or --password"
-                    ))
+            Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => {
+                match save.source(Some(self))? {
+                    None => Ok(None),
+                    // The path may be a password that was meant for the flag before it.
+                    Some(_)
+                        if self
+                            .given
+                            .iter()
+                            .any(|(flag, _)| ["--user", "--password"].contains(flag)) =>
+                    {
+                        Err(anyhow!(
+                            "pass either {first_flag} or an input path, not both. Specify a password with --user NAME:PASSWORD or --password"
+                        ))
+                    }
+                    Some(path) => Err(anyhow!(
+                        "pass either {first_flag} or {0}, not both. To copy the db of a running member directly, pass --endpoints URL --data-dir {0}",
+                        path.display()
+                    )),
                 }
-                Some(path) => {
-                    Err(anyhow!("pass either {first_flag} or {}, not both", path.display()))
-                }
-            },
+            }
             Command::Bench(bench) if bench.needs_file() => Err(anyhow!(
                 "bench measures either a running member or a file: remove {first_flag}, or the arguments for the file. A level of compression is written as --compress=3"
             )),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::{Keep, Reading, When};
+use super::{Connection, Keep, Reading, When};
 
 /// Arguments of `save`.
 #[derive(Debug, Default, Args)]
@@ -17,9 +17,14 @@ pub struct Save {
     /// In a directory, the snapshot is compressed, and named after its time, cluster and revision.
     #[arg(value_name = "OUT")]
     pub second: Option<PathBuf>,
-    /// The same as PATH, for compatibility with etcdutl.
+    /// With --endpoints, copy the running member's db directly from this data dir, which is faster. Otherwise, the same as PATH.
+    ///
+    /// etcd counts a direct copy as a failed request. Two within a few minutes can fire its alert on failed gRPC requests.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Save the running member that the ETCDCTL_* variables name, even with --data-dir. Any connection flag implies this.
+    #[arg(long, conflicts_with = "second")]
+    pub live: bool,
     /// Omit free pages and the deleted data in them. Keys and history stay the same.
     #[arg(long)]
     pub compact: bool,
@@ -33,7 +38,7 @@ pub struct Save {
     #[command(flatten)]
     pub keep: Box<Keep>,
     /// If you pass several --endpoints, take the snapshot from the healthiest member.
-    #[arg(long, conflicts_with_all = ["second", "data_dir"])]
+    #[arg(long, conflicts_with = "second")]
     pub any: bool,
     /// Write the result to this file for the Prometheus textfile collector, even after a failure.
     #[arg(long, value_name = "FILE")]
@@ -56,12 +61,16 @@ pub struct Save {
 }
 
 impl Save {
-    /// Returns the path to save, or `None` if only the output is given.
+    /// Returns the path to save, or `None` if only the output is given, or if `--data-dir` belongs
+    /// to a running member. The ETCDCTL_* variables alone do not decide that, because they are also
+    /// set on a node whose member has crashed.
     ///
     /// # Errors
     /// If both PATH and `--data-dir` are given.
-    pub fn source(&self) -> anyhow::Result<Option<&Path>> {
+    pub fn source(&self, connection: Option<&Connection>) -> anyhow::Result<Option<&Path>> {
+        let has_flags = connection.is_some_and(|it| !it.given.is_empty() && it.has_endpoint());
         match (&self.data_dir, &self.second) {
+            (Some(_), None) if self.live || self.any || has_flags => Ok(None),
             (Some(data_dir), None) => Ok(Some(data_dir)),
             (None, Some(_)) => Ok(Some(&self.first)),
             (Some(data_dir), Some(_)) => Err(anyhow::anyhow!(

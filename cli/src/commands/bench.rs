@@ -60,8 +60,15 @@ pub fn run(context: &Context, args: &Bench, connection: &Connection) -> Result<e
     if args.is_live(connection) {
         #[cfg(feature = "live")]
         {
+            if args.data_dir.is_some() {
+                context.warn("warning: etcd counts each direct copy as a failed request, so this benchmark can fire its alert on failed gRPC requests");
+            }
             let member = crate::live::ProbedMember::connect(context, connection, args.any)?;
-            return measure(context, &Subject::Live(member.describe()?), &options);
+            return measure(
+                context,
+                &Subject::Live(member.describe(args.data_dir.clone())?),
+                &options,
+            );
         }
         #[cfg(not(feature = "live"))]
         anyhow::bail!(super::OFFLINE);
@@ -103,18 +110,15 @@ fn benchmark_options(context: &Context, args: &Bench) -> Result<Options> {
 
 /// Collects the flags and environment variables for the `save` commands that are measured.
 fn save_options(context: &Context, args: &Bench) -> Result<Saving> {
-    let packing = &args.packing;
-    let mut flags = Vec::from_iter(packing.compress.map(|level| match level {
-        Some(level) => format!("--compress={level}"),
-        None => "--compress".to_owned(),
-    }));
-    if !packing.encrypt.is_empty() {
+    let is_default_level = args.compress.as_ref().is_some_and(Vec::is_empty);
+    let mut flags = Vec::from_iter(is_default_level.then(|| "--compress".to_owned()));
+    if !args.encrypt.is_empty() {
         // A wrong recipient must fail before anything is measured.
-        Recipients::parse(&packing.encrypt)?;
-        flags.extend(packing.encrypt.iter().map(|recipient| format!("--encrypt={recipient}")));
+        Recipients::parse(&args.encrypt)?;
+        flags.extend(args.encrypt.iter().map(|recipient| format!("--encrypt={recipient}")));
     }
     let switches = [
-        ("--passphrase", packing.passphrase),
+        ("--passphrase", args.passphrase),
         ("--compact", args.compact),
         ("--read-back", args.read_back),
     ];
@@ -124,14 +128,15 @@ fn save_options(context: &Context, args: &Bench) -> Result<Saving> {
 
     let mut saving = Saving {
         flags: flags.into_iter().map(Into::into).collect(),
-        is_encrypted: packing.passphrase || !packing.encrypt.is_empty(),
+        levels: args.compress.clone().unwrap_or_default(),
+        is_encrypted: args.passphrase || !args.encrypt.is_empty(),
         destination: args.destination.clone(),
         ..Saving::default()
     };
     if saving.is_encrypted {
         saving.flags.extend(context.global.plaintext_flag().map(Into::into));
     }
-    if packing.passphrase {
+    if args.passphrase {
         saving
             .variables
             .0
@@ -157,7 +162,7 @@ fn refuse_plaintext_copies(context: &Context, path: &Path, options: &Options) ->
 
     // Opening the input records in the options whether anything had to be decrypted.
     Input::open(path, &options.reading, &context.ui)?;
-    if !options.reading.unpacking.has_plaintext() {
+    if !options.reading.unargs.has_plaintext() {
         return Ok(());
     }
 

@@ -82,7 +82,7 @@ fn dispatch(context: &Context, command: Command, connection: &Connection) -> Res
         // Without an endpoint, only etcdctl's spelling `snapshot save` contacts a server, because
         // the user may simply have forgotten the second path of `save backup.db`.
         Command::Save(args) => {
-            save::run(context, &args, connection.is_given().then_some(connection))
+            save::run(context, &args, (args.live || connection.is_given()).then_some(connection))
         }
         Command::Snapshot(Snapshot::Save(args)) => save::run(context, &args, Some(connection)),
         Command::Convert(args) => save::convert(context, &args),

@@ -70,7 +70,7 @@ pub fn run(
     args: &args::Save,
     connection: Option<&Connection>,
 ) -> Result<Answer> {
-    let input_path = args.source()?;
+    let input_path = args.source(connection)?;
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
     options.compact = args.compact;
@@ -138,7 +138,7 @@ impl SaveCommand<'_> {
         // The time at the prompt for a passphrase is not part of the save.
         self.started = Instant::now();
 
-        if let Some(path) = args.source()? {
+        if let Some(path) = args.source(connection)? {
             input::select_revision(
                 context,
                 path,

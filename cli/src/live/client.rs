@@ -29,15 +29,13 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use super::{
-    endpoint::{Endpoint, Stream},
+    endpoint::{Endpoint, Route, Stream},
     explain, peer_port,
     settings::Settings,
     trust::Trust,
 };
 
 pub const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-/// The flow-control window of HTTP/2. It limits how much unread data this process holds.
-const WINDOW_BYTES: u32 = 8 << 20;
 const MAX_FRAME_BYTES: u32 = 1 << 20;
 /// The pause between two attempts to connect.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -119,10 +117,34 @@ struct SnapshotPart {
     blob: prost::bytes::Bytes,
 }
 
+/// The parts of a snapshot. Dropping it before the end cancels the request.
+pub struct SnapshotStream {
+    parts: Streaming<SnapshotPart>,
+    has_begun: bool,
+}
+
+impl SnapshotStream {
+    /// Returns the next part, or `None` after the last one.
+    pub async fn next(&mut self) -> Result<Option<prost::bytes::Bytes>> {
+        // A refusal takes the place of the first part. Any later error is worth another attempt.
+        let explain = if self.has_begun { transient_error } else { snapshot_error };
+        self.has_begun = true;
+        let part = with_time_limit(SLOW_ANSWER_TIMEOUT, self.parts.message()).await;
+        let blob = part.map_err(|status| explain(&status))?.map(|part| part.blob);
+        // etcd sends empty parts without end if it cannot read its db.
+        ensure!(
+            blob.as_ref().is_none_or(|blob| !blob.is_empty()),
+            "the member cannot read its own db, which may have been deleted or replaced. Do not stop it, and run `etcdsnap doctor` on its node"
+        );
+        Ok(blob)
+    }
+}
+
 /// A member that has answered.
 #[derive(Clone)]
 pub struct Client {
     pub endpoint: Endpoint,
+    pub route: Route,
     grpc: Grpc<Channel>,
     token: Option<AsciiMetadataValue>,
 }
@@ -144,24 +166,26 @@ impl Client {
 
         // The member may be starting, or a proxy may have dropped the connection.
         loop {
-            let error =
-                match timeout_at(deadline, endpoint.dial()).await.map_err(|_| timed_out())? {
-                    Ok(stream) => {
-                        handshakes += 1;
-                        let established = Self::establish(endpoint, stream, tls, settings);
-                        match timeout_at(deadline, established).await.map_err(|_| timed_out())? {
-                            Ok(client) => return Ok(client),
-                            Err(error) => handshake_error(
-                                endpoint,
-                                trust.as_deref(),
-                                settings,
-                                server_name,
-                                &error,
-                            ),
-                        }
+            let error = match timeout_at(deadline, endpoint.dial_with_route())
+                .await
+                .map_err(|_| timed_out())?
+            {
+                Ok(stream) => {
+                    handshakes += 1;
+                    let established = Self::establish(endpoint, stream, tls, settings);
+                    match timeout_at(deadline, established).await.map_err(|_| timed_out())? {
+                        Ok(client) => return Ok(client),
+                        Err(error) => handshake_error(
+                            endpoint,
+                            trust.as_deref(),
+                            settings,
+                            server_name,
+                            &error,
+                        ),
                     }
-                    Err(error) => anyhow!(error).context("cannot connect"),
-                };
+                }
+                Err(error) => anyhow!(error).context("cannot connect"),
+            };
 
             // Another attempt cannot fix a problem with a certificate.
             let is_explained = trust.is_some() && error.is::<Failure>();
@@ -184,7 +208,7 @@ impl Client {
     /// Performs the TLS and HTTP/2 handshakes on `stream`, and sends a status request as a test.
     async fn establish(
         endpoint: &Endpoint,
-        stream: Box<dyn Stream>,
+        (stream, route): (Box<dyn Stream>, Route),
         tls: Option<(&Arc<Trust>, &str)>,
         settings: &Settings,
     ) -> Result<Self> {
@@ -193,8 +217,8 @@ impl Client {
             .timer(TokioTimer::new())
             .keep_alive_interval(settings.keepalive.0)
             .keep_alive_timeout(settings.keepalive.1)
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
+            .initial_stream_window_size(settings.window_bytes)
+            .initial_connection_window_size(settings.window_bytes)
             .max_frame_size(MAX_FRAME_BYTES)
             .handshake(TokioIo::new(stream))
             .await?;
@@ -204,7 +228,7 @@ impl Client {
         let host = if endpoint.is_unix { "localhost" } else { &endpoint.address };
         let grpc = Grpc::with_origin(Channel(requests), format!("{scheme}://{host}").parse()?);
         let token = settings.token.as_deref().map(str::parse).transpose()?;
-        let mut client = Self { endpoint: endpoint.clone(), grpc, token };
+        let mut client = Self { endpoint: endpoint.clone(), route, grpc, token };
 
         // With TLS 1.3, only an answer shows that the server accepted our certificate. A refusal is
         // an answer too.
@@ -299,7 +323,7 @@ impl Client {
         let server_name = settings.server_name.as_deref().unwrap_or(endpoint.host());
         Self::establish(
             endpoint,
-            endpoint.dial().await?,
+            endpoint.dial_with_route().await?,
             trust.as_ref().zip(Some(server_name)),
             settings,
         )
@@ -308,29 +332,19 @@ impl Client {
 
     /// Passes each part of a snapshot to `on_part`.
     pub async fn snapshot(&mut self, mut on_part: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
-        let parts = with_time_limit(
-            SLOW_ANSWER_TIMEOUT,
-            self.call("/etcdserverpb.Maintenance/Snapshot", Nothing {}),
-        )
-        .await;
-        let mut parts: Streaming<SnapshotPart> = parts.map_err(|status| snapshot_error(&status))?;
-
-        // A refusal takes the place of the first part. Any later error is worth another attempt.
-        let mut next = with_time_limit(SLOW_ANSWER_TIMEOUT, parts.message())
-            .await
-            .map_err(|status| snapshot_error(&status))?;
-        while let Some(part) = next {
-            // etcd sends empty parts without end if it cannot read its db.
-            ensure!(
-                !part.blob.is_empty(),
-                "the member cannot read its own db, which may have been deleted or replaced. Do not stop it, and run `etcdsnap doctor` on its node"
-            );
-            on_part(&part.blob)?;
-            next = with_time_limit(SLOW_ANSWER_TIMEOUT, parts.message())
-                .await
-                .map_err(|status| transient_error(&status))?;
+        let mut stream = self.request_snapshot().await?;
+        while let Some(part) = stream.next().await? {
+            on_part(&part)?;
         }
         Ok(())
+    }
+
+    /// Asks the member to begin a snapshot.
+    pub async fn request_snapshot(&mut self) -> Result<SnapshotStream> {
+        let request = self.call("/etcdserverpb.Maintenance/Snapshot", Nothing {});
+        let parts = with_time_limit(SLOW_ANSWER_TIMEOUT, request).await;
+        let parts = parts.map_err(|status| snapshot_error(&status))?;
+        Ok(SnapshotStream { parts, has_begun: false })
     }
 
     async fn ask<Q, A>(&mut self, path: &'static str, request: Q) -> Result<A, Status>

@@ -2,19 +2,46 @@
 //!
 //! Source: etcd `client/v3/internal/endpoint/endpoint.go`.
 
-use std::{cmp::Ordering, io, net::Ipv6Addr};
+use std::{
+    cmp::Ordering,
+    io,
+    net::{Ipv6Addr, SocketAddr},
+};
 
 use anyhow::{Result, bail, ensure};
-use etcdsnap_engine::internal::url::HostPort;
+use etcdsnap_engine::internal::{datadir::Peer, url::HostPort};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpStream, UnixStream},
 };
 
+use crate::sockets::{connected, tcp_sockets};
+
 /// A connection, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// What identifies the other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub enum Route {
+    /// The addresses of both ends.
+    Tcp { local: SocketAddr, remote: SocketAddr },
+    /// The process that listens on the socket, if the system names it.
+    Unix(Option<i32>),
+}
+
+impl Route {
+    /// Returns the other end, if it is in the network namespace of this process.
+    pub fn peer(self) -> Option<Peer> {
+        match self {
+            Self::Tcp { local, remote } => {
+                connected(&tcp_sockets(), remote, local).next().map(|it| Peer::Socket(it.inode))
+            }
+            Self::Unix(process) => process.map(Peer::Process),
+        }
+    }
+}
 
 /// A parsed endpoint.
 #[derive(Clone, Debug)]
@@ -79,13 +106,21 @@ impl Endpoint {
 
     /// Connects, without TLS.
     pub async fn dial(&self) -> io::Result<Box<dyn Stream>> {
+        Ok(self.dial_with_route().await?.0)
+    }
+
+    /// Like [`Self::dial`], but also tells where the connection leads.
+    pub async fn dial_with_route(&self) -> io::Result<(Box<dyn Stream>, Route)> {
         if self.is_unix {
-            return Ok(Box::new(UnixStream::connect(&self.address).await?));
+            let stream = UnixStream::connect(&self.address).await?;
+            let route = Route::Unix(stream.peer_cred()?.pid());
+            return Ok((Box::new(stream), route));
         }
         crate::host_guard::before_using_address(&self.address);
         let stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
-        Ok(Box::new(stream))
+        let route = Route::Tcp { local: stream.local_addr()?, remote: stream.peer_addr()? };
+        Ok((Box::new(stream), route))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The member whose backup `bench` measures. This module only reads from it.
 
-use std::{collections::BTreeMap, env, ffi::OsString, fmt, io};
+use std::{collections::BTreeMap, env, ffi::OsString, fmt, io, path::PathBuf};
 
 use anyhow::{Context as _, Result};
 use etcdsnap_benches::compare::{LiveMember, Probe, Variables};
@@ -23,7 +23,7 @@ pub struct ProbedMember<'p> {
 impl<'p> ProbedMember<'p> {
     /// Chooses the member once, so that all programs and the reads use the same one.
     pub fn connect(context: &'p Context, connection: &Connection, any: bool) -> Result<Self> {
-        let cluster = Cluster::new(context, connection, any)?;
+        let cluster = Cluster::new(context, connection, any, None)?;
         let endpoint = cluster.healthiest()?.endpoint;
         let variables = child_variables(connection, &cluster.settings, &endpoint);
         let settings =
@@ -31,14 +31,15 @@ impl<'p> ProbedMember<'p> {
         Ok(Self { session: Session::with_settings(context, settings)?, endpoint, variables })
     }
 
-    /// Describes the member for a benchmark.
-    pub fn describe(&self) -> Result<LiveMember<'_>> {
+    /// Describes the member for a benchmark. `data_dir` is its data dir, if the user has named it.
+    pub fn describe(&self, data_dir: Option<PathBuf>) -> Result<LiveMember<'_>> {
         let status = self.session.status()?;
         Ok(LiveMember {
             endpoint: self.endpoint.clone(),
             db_bytes: status.db_size.try_into().context("the member reports a negative size")?,
             revision: status.header.context("the member reports no revision")?.revision,
             connection: self.variables.clone(),
+            data_dir,
             probe: self,
         })
     }

@@ -1,18 +1,19 @@
 //! Chooses a member, and receives its snapshot in at most three attempts.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{fmt::Display, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
     FlattenedError, SystemFault,
     internal::{
+        datadir::OpenDb,
         node_files::NodeFiles,
-        receive::{Disagreement, Received, Receiver, Sender, Transfer},
+        receive::{DIRECT_COPY_WINDOW_BYTES, Disagreement, Received, Receiver, Sender, Transfer},
     },
     jobs::save::Options,
     progress::Progress as _,
 };
-use tokio::time::sleep;
+use tokio::{task::yield_now, time::sleep};
 
 use super::{
     client::{Client, Failure},
@@ -47,7 +48,7 @@ pub fn save(
     answer: impl FnOnce(&Received, Vec<(&'static str, String)>) -> Result<Answer>,
 ) -> Result<Answer> {
     let receiver = Receiver::new(args.out(), options, &context.ui)?;
-    let cluster = Cluster::new(context, connection, args.any)?;
+    let cluster = Cluster::new(context, connection, args.any, args.data_dir.as_deref())?;
     if options.dry_run {
         let expected = receiver.expect(cluster.healthiest()?)?;
         context.warn_if_file_replaced(&expected.output);
@@ -74,7 +75,11 @@ pub fn save(
     for error in &received.sender.errors {
         context.warn(&format!("warning: the member reports: {error}"));
     }
-    answer(&received, source_facts(&received.sender, received.member_name.as_deref()))
+    let mut facts = source_facts(&received.sender, received.member_name.as_deref());
+    if let Some(data_dir) = args.data_dir.as_ref().filter(|_| received.direct_copy) {
+        facts.push(("copied", escape(&format!("directly from {}", data_dir.display()))));
+    }
+    answer(&received, facts)
 }
 
 /// Describes the member that sends the snapshot, as labels with values.
@@ -90,12 +95,23 @@ pub(super) struct Cluster<'c> {
     context: &'c Context,
     pub settings: Arc<Settings>,
     endpoints: Vec<Endpoint>,
+    /// The data dir from which the user wants the db to be copied directly.
+    data_dir: Option<&'c Path>,
 }
 
 impl<'c> Cluster<'c> {
     /// Reads the flags. They may only name several members if `any` (`--any`) is set.
-    pub fn new(context: &'c Context, connection: &Connection, any: bool) -> Result<Self> {
-        let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
+    pub fn new(
+        context: &'c Context,
+        connection: &Connection,
+        any: bool,
+        data_dir: Option<&'c Path>,
+    ) -> Result<Self> {
+        let mut settings = Settings::new(connection, |line| context.warn(line))?;
+        if data_dir.is_some() {
+            settings.window_bytes = DIRECT_COPY_WINDOW_BYTES;
+        }
+        let settings = Arc::new(settings);
         let endpoints = settings.parsed_endpoints()?;
         ensure!(
             endpoints.len() == 1 || any,
@@ -104,7 +120,7 @@ impl<'c> Cluster<'c> {
         );
         // Like etcdctl, refuse unusable files even if no endpoint needs them.
         settings.prefers_tls.then(|| Trust::new(&settings)).transpose()?;
-        Ok(Self { context, settings, endpoints })
+        Ok(Self { context, settings, endpoints, data_dir })
     }
 
     /// Returns the member that a save would ask first.
@@ -207,7 +223,7 @@ impl<'c> Cluster<'c> {
         let received = async {
             // Tokens can have a very short life.
             client.sign_in(settings).await?;
-            client.snapshot(|part| Ok(transfer.push(part)?)).await?;
+            self.fill(&mut transfer, &mut client).await?;
             ensure!(
                 transfer.is_complete(),
                 Failure::Broken("the snapshot does not match its SHA-256 checksum".to_owned())
@@ -215,6 +231,42 @@ impl<'c> Cluster<'c> {
             Ok(())
         };
         received.await.context(endpoint).map(|()| transfer)
+    }
+
+    /// Passes the member's snapshot to `transfer`, from its db file if that is requested and safe.
+    async fn fill(&self, transfer: &mut Transfer<'_>, client: &mut Client) -> Result<()> {
+        let warn = |data_dir: &Path, reason: &dyn Display| {
+            self.context.warn(&format!(
+                "warning: the db in {} is not copied directly, so the member sends the whole snapshot: {reason}",
+                data_dir.display()
+            ));
+        };
+        let open = |dir| Some((dir, OpenDb::open(dir).inspect_err(|it| warn(dir, it)).ok()?));
+        let mut unexamined_db = self.data_dir.and_then(open);
+
+        let mut stream = client.request_snapshot().await?;
+        while let Some(part) = stream.next().await? {
+            transfer.push(&part)?;
+            let Some((data_dir, db)) = unexamined_db.take_if(|_| transfer.has_meta_pages()) else {
+                continue;
+            };
+            let copy = transfer.begin_direct_copy(&db, client.route.peer());
+            let Ok(Some(mut copy)) = copy.inspect_err(|reason| warn(data_dir, reason)) else {
+                continue;
+            };
+
+            while copy.step()? {
+                // The command timeout can only take effect here.
+                yield_now().await;
+            }
+            while let Some(part) = stream.next().await? {
+                if copy.confirm(&part)? {
+                    break;
+                }
+            }
+            break;
+        }
+        Ok(())
     }
 
     /// Chooses a member, adds its endpoint to `tried`, and compares it with the other members.

@@ -23,6 +23,8 @@ use crate::args::Connection;
 const IGNORED_VARIABLES: [&str; 6] =
     ["API", "DEBUG", "HEX", "WRITE_OUT", "MAX_REQUEST_BYTES", "MAX_RECV_BYTES"];
 
+const WINDOW_BYTES: u32 = 8 << 20;
+
 /// How to reach a member.
 #[derive(Clone)]
 pub struct Settings {
@@ -42,6 +44,8 @@ pub struct Settings {
     pub command_timeout: Option<Duration>,
     /// How often a silent member is asked whether it is still there, and how long it has to answer.
     pub keepalive: (Duration, Duration),
+    /// The flow-control window of HTTP/2. It limits how much unread data this process holds.
+    pub window_bytes: u32,
 }
 
 impl Settings {
@@ -61,6 +65,7 @@ impl Settings {
             dial_timeout: Duration::from_secs(1),
             command_timeout: None,
             keepalive: (keepalive, keepalive),
+            window_bytes: WINDOW_BYTES,
         }
     }
 
@@ -104,6 +109,7 @@ impl Settings {
                 sources.time("--keepalive-time")?.unwrap_or_default().max(Duration::from_secs(10)),
                 sources.time("--keepalive-timeout")?.unwrap_or(Duration::from_secs(6)),
             ),
+            window_bytes: WINDOW_BYTES,
             user: sources.user()?,
         };
 

@@ -2,11 +2,11 @@
 
 use std::{fs, net::SocketAddr, time::Instant};
 
-use procfs::net::{TcpNetEntry, TcpState};
+use procfs::net::TcpNetEntry;
 use tokio::sync::Mutex;
 
 use super::call::blocking;
-use crate::sockets::tcp_sockets;
+use crate::sockets::{connected, tcp_sockets};
 
 const ROOT: u32 = 0;
 /// The user ID that the kernel shows by default for a user whom this user namespace does not map.
@@ -66,16 +66,7 @@ async fn current_owner(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
 /// Returns the user ID of the open socket that connects `peer` to `local`. Returns `None` if there
 /// is no such socket, or if several have different owners.
 fn owner(sockets: &[TcpNetEntry], peer: SocketAddr, local: SocketAddr) -> Option<u32> {
-    let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
-    let mut owners = sockets
-        .iter()
-        .filter(|it| {
-            (canonical(it.local_address), canonical(it.remote_address))
-                == (canonical(peer), canonical(local))
-        })
-        // A socket that its process has closed has no inode, and can appear to belong to root.
-        .filter(|it| it.state == TcpState::Established && it.inode != 0)
-        .map(|it| it.uid);
+    let mut owners = connected(sockets, peer, local).map(|it| it.uid);
     let first = owners.next()?;
     owners.all(|other| other == first).then_some(first)
 }

@@ -6,6 +6,7 @@ pub mod certificates;
 pub mod compacted;
 pub mod damage;
 pub mod deltas;
+pub mod direct;
 pub mod in_place;
 pub mod layouts;
 pub mod live;
@@ -47,6 +48,7 @@ pub fn trials(suite: &mut Suite) {
     replacing_pairs::trials(suite);
     repaired::trials(suite);
     live::trials(suite);
+    direct::trials(suite);
     proven::trials(suite);
     live_flags::trials(suite);
     certificates::trials(suite);

@@ -7,7 +7,7 @@
 use std::{
     fs::{self, Metadata},
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use procfs_core::{FromRead as _, Lock, Locks, ProcessCGroups, process::MountInfo};
@@ -78,6 +78,15 @@ impl Process {
         open_files.peek()?;
         Some(open_files.any(|open| (open.dev(), open.ino()) == (file.dev(), file.ino())))
     }
+}
+
+/// Returns false only if `descriptor`, a result of [`Process::descriptors`], is known to hold no
+/// lock. Unlike the table of all locks, this is read in one piece.
+pub(crate) fn may_hold_lock(descriptor: &Path) -> bool {
+    let info = descriptor.parent().and_then(Path::parent).zip(descriptor.file_name());
+    let info =
+        info.map(|(process, number)| fs::read_to_string(process.join("fdinfo").join(number)));
+    info.and_then(Result::ok).is_none_or(|info| info.lines().any(|line| line.starts_with("lock:")))
 }
 
 /// Returns the file locks of all processes, or `None` if the system does not list them. The

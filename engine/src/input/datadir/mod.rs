@@ -7,6 +7,7 @@ mod foreign;
 mod identity;
 mod member;
 mod nearby;
+mod open_db;
 mod running;
 mod tree;
 
@@ -16,6 +17,7 @@ pub use foreign::{Advice, Foreign, foreign, is_blank};
 pub use identity::{RaftIdentity, raft_identity};
 pub use member::{MemberFiles, size_bytes};
 pub use nearby::{Near, Nearby, data_dir_of};
+pub use open_db::{NotTheSender, OpenDb, Peer};
 pub use running::is_running;
 pub(crate) use running::{foreign_lock_holder, is_in_use};
 pub(crate) use tree::{MemberFile, Tree, is_member};

@@ -46,7 +46,7 @@ fn is_locked(locks: &[Lock], mounts: &[MountInfo], path: &Path) -> bool {
 
 /// The process that has locked `path`. Its id is -1 if the lock belongs to an open file
 /// description.
-fn lock_holder(locks: &[Lock], mounts: &[MountInfo], path: &Path) -> Option<Process> {
+pub(super) fn lock_holder(locks: &[Lock], mounts: &[MountInfo], path: &Path) -> Option<Process> {
     let file = path.metadata().ok()?;
     let stat_device = os::device_name(&file);
     // On overlayfs and btrfs, `stat` gives another device than the one in the locks, which is that

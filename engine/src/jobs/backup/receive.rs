@@ -3,10 +3,13 @@
 //!
 //! Create a [`Receiver`], and a [`Transfer`] for each attempt.
 
+mod direct_copy;
+
 use std::{io::Write as _, path::Path};
 
 use serde::Serialize;
 
+pub use self::direct_copy::DIRECT_COPY_WINDOW_BYTES;
 pub use super::agreement::{Disagreement, Reading};
 use super::{
     convert::copy_bytes,
@@ -15,6 +18,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::ids::{ClusterId, MemberId},
+    base::large_file::CACHED_WRITE_BYTES,
     base::progress::Progress,
     base::sha256::Sha256Hasher,
     base::source::{Source, begin_writeback},
@@ -139,6 +143,8 @@ pub struct Received {
     pub sender: Sender,
     /// The name of the member, if the snapshot lists it.
     pub member_name: Option<String>,
+    /// Whether the pages were copied from the member's db file instead of its stream.
+    pub direct_copy: bool,
 }
 
 /// What a dry run would save.
@@ -218,8 +224,10 @@ impl<'r> Receiver<'r> {
             peers: PeerFacts::default(),
             file,
             hasher: Sha256Hasher::default(),
+            head: Vec::new(),
             tail: Vec::new(),
             bytes: 0,
+            is_direct_copy: false,
         })
     }
 }
@@ -232,11 +240,35 @@ enum ReceiveFile {
     Temporary(Spool),
 }
 
-/// Writes and empties a `piece` that ends at the offset `end`.
-fn write_piece(stage: &Stage, piece: &mut Vec<u8>, end: u64) -> Result<(), IoError> {
-    stage.handle().write_all(piece).map_err(IoError::at("write", stage.path()))?;
+impl ReceiveFile {
+    /// Appends `bytes`, which end at the offset `end`. Errors name the path `output`.
+    fn append(&mut self, bytes: &[u8], end: u64, output: &Path) -> Result<(), Error> {
+        match self {
+            Self::Output(stage, piece) if piece.is_empty() && bytes.len() >= PIECE_BYTES => {
+                write_piece(stage, bytes, end)?;
+            }
+            Self::Output(stage, piece) => {
+                piece.extend_from_slice(bytes);
+                if piece.len() >= PIECE_BYTES {
+                    write_piece(stage, piece, end)?;
+                    piece.clear();
+                }
+            }
+            Self::Temporary(spool) => bytes
+                .chunks(CACHED_WRITE_BYTES)
+                .try_for_each(|chunk| spool.write_all(chunk))
+                .map_err(archive_error_at(output))?,
+        }
+        Ok(())
+    }
+}
+
+/// Writes a `piece` that ends at the offset `end`.
+fn write_piece(stage: &Stage, piece: &[u8], end: u64) -> Result<(), IoError> {
+    let mut chunks = piece.chunks(CACHED_WRITE_BYTES);
+    let written = chunks.try_for_each(|chunk| stage.handle().write_all(chunk));
+    written.map_err(IoError::at("write", stage.path()))?;
     begin_writeback(stage.handle(), end - piece.len() as u64, piece.len() as u64);
-    piece.clear();
     Ok(())
 }
 
@@ -258,9 +290,12 @@ pub struct Transfer<'t> {
     file: ReceiveFile,
     /// The hash of all received bytes except `tail`.
     hasher: Sha256Hasher,
+    /// The first bytes, which contain the meta pages.
+    head: Vec<u8>,
     /// The last 32 bytes, which are the digest if nothing follows.
     tail: Vec<u8>,
     bytes: u64,
+    is_direct_copy: bool,
 }
 
 impl Transfer<'_> {
@@ -282,19 +317,8 @@ impl Transfer<'_> {
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.job.progress.go_on()?;
         self.bytes += bytes.len() as u64;
-        match &mut self.file {
-            ReceiveFile::Output(stage, piece) => {
-                piece.extend_from_slice(bytes);
-                if piece.len() >= PIECE_BYTES {
-                    write_piece(stage, piece, self.bytes)?;
-                }
-            }
-            ReceiveFile::Temporary(spool) => {
-                spool
-                    .write_all(bytes)
-                    .map_err(archive_error_at(&self.job.destination.output.path))?;
-            }
-        }
+        self.file.append(bytes, self.bytes, &self.job.destination.output.path)?;
+        self.head.extend(bytes.iter().take(direct_copy::HEAD_BYTES - self.head.len()));
 
         // The last bytes are held back from the hasher, because they may be the digest.
         let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
@@ -317,7 +341,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { job, time, sender, peers, file, mut hasher, bytes, .. } = self;
+        let Self { job, time, sender, peers, file, mut hasher, bytes, is_direct_copy, .. } = self;
         let (options, progress) = (job.options, job.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -329,8 +353,8 @@ impl Transfer<'_> {
         }
 
         let (source, stage) = match file {
-            ReceiveFile::Output(stage, mut piece) => {
-                write_piece(&stage, &mut piece, bytes)?;
+            ReceiveFile::Output(stage, piece) => {
+                write_piece(&stage, &piece, bytes)?;
                 let stage = stage.finish()?;
                 (Source::open_file(stage.handle(), stage.path(), access)?.private(), Some(stage))
             }
@@ -393,7 +417,7 @@ impl Transfer<'_> {
             .into_iter()
             .find(|member| member.id == sender.member_id)
             .map(|member| member.name);
-        Ok(Received { saved, sender, member_name })
+        Ok(Received { saved, sender, member_name, direct_copy: is_direct_copy })
     }
 }
 
