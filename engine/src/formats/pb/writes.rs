@@ -1,5 +1,7 @@
 //! Lists the puts and deletions of a request.
 
+use std::collections::HashMap;
+
 use super::{
     entry::Decoded,
     kvpb::{Compare, CompareResult, CompareTarget, TargetUnion},
@@ -11,22 +13,29 @@ use super::{
 #[derive(Clone, Copy, Debug)]
 pub struct Operation<'e> {
     pub change: KeyWrite<'e>,
-    /// The comparisons of its own transaction if it is in the success branch, and otherwise none.
-    conditions: &'e [Compare],
+    required_mod_revision: Option<i64>,
 }
 
 impl Operation<'_> {
     /// Returns the mod revision that the key must have for the operation to run, if a comparison
-    /// requires one. 0 means that the key must not exist. Kubernetes always sets such a comparison.
+    /// of its own transaction requires one. 0 means that the key must not exist. Kubernetes always
+    /// sets such a comparison.
     pub fn required_mod_revision(&self) -> Option<i64> {
-        let key = match self.change {
-            KeyWrite::Put(put) => &put.key,
-            KeyWrite::Delete(delete) => &delete.key,
-        };
-        self.conditions
-            .iter()
-            .filter(|condition| condition.key == *key)
-            .find_map(compared_mod_revision)
+        self.required_mod_revision
+    }
+}
+
+/// Returns a function that finds the mod revision that `conditions` first require of a key.
+fn required_mod_revisions(conditions: &[Compare]) -> impl Fn(&[u8]) -> Option<i64> {
+    /// Up to this many comparisons, a search is faster than building a table.
+    const FEW: usize = 32;
+
+    let required = conditions.iter().filter_map(|it| Some((&*it.key, compared_mod_revision(it)?)));
+    let table =
+        (conditions.len() > FEW).then(|| HashMap::<_, _>::from_iter(required.clone().rev()));
+    move |key| match &table {
+        Some(table) => table.get(key).copied(),
+        None => required.clone().find(|(compared, _)| *compared == key).map(|(_, it)| it),
     }
 }
 
@@ -46,7 +55,7 @@ impl InternalRaftRequest {
     /// Returns all puts and deletions of the request, including those in both branches of its
     /// transactions, at any depth.
     pub fn writes(&self) -> impl Iterator<Item = KeyWrite<'_>> {
-        self.operations().map(|operation| operation.change)
+        self.operations_with(|_| &[]).map(|operation| operation.change)
     }
 
     /// Whether the request can change a key. Both branches of a transaction count, and so does the
@@ -63,11 +72,20 @@ impl InternalRaftRequest {
 
     /// Like [`Self::writes`], but returns each write with its conditions.
     pub(crate) fn operations(&self) -> impl Iterator<Item = Operation<'_>> {
+        self.operations_with(|conditions| conditions)
+    }
+
+    /// `considered` selects the comparisons of a transaction that the caller needs.
+    fn operations_with(
+        &self,
+        considered: fn(&[Compare]) -> &[Compare],
+    ) -> impl Iterator<Item = Operation<'_>> {
         let top_level = self.put.iter().map(KeyWrite::Put);
         let top_level = top_level.chain(self.delete_range.iter().map(KeyWrite::Delete));
 
         let txns = self.txn.iter().flat_map(TxnRequest::iter).map(|(_, _, txn)| txn);
-        let branches = txns.flat_map(|txn| [(&txn.success, &*txn.compare), (&txn.failure, &[])]);
+        let branches = txns
+            .flat_map(move |txn| [(&txn.success, considered(&txn.compare)), (&txn.failure, &[])]);
         let in_txns = branches.flat_map(|(ops, conditions)| {
             let changes = ops.iter().filter_map(|op| match op.request.as_ref()? {
                 Request::Put(put) => Some(KeyWrite::Put(put)),
@@ -75,9 +93,16 @@ impl InternalRaftRequest {
                 // The iterator visits nested transactions separately.
                 Request::Range(_) | Request::Txn(_) => None,
             });
-            changes.map(move |change| Operation { change, conditions })
+            let required = required_mod_revisions(conditions);
+            changes.map(move |change| {
+                let key = match change {
+                    KeyWrite::Put(put) => &put.key,
+                    KeyWrite::Delete(delete) => &delete.key,
+                };
+                Operation { change, required_mod_revision: required(key) }
+            })
         });
-        top_level.map(|change| Operation { change, conditions: &[] }).chain(in_txns)
+        top_level.map(|change| Operation { change, required_mod_revision: None }).chain(in_txns)
     }
 }
 
