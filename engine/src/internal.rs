@@ -12,7 +12,8 @@ pub mod crc32c {
 
 pub mod datadir {
     pub use crate::input::datadir::{
-        OpenDb, Peer, RaftIdentity, dir_with_wal_of, is_running, raft_identity, size_bytes,
+        NotTheSender, OpenDb, Peer, RaftIdentity, dir_with_wal_of, is_running, raft_identity,
+        size_bytes,
     };
 }
 
@@ -68,8 +69,8 @@ pub use crate::base::os::free_memory;
 
 pub mod receive {
     pub use crate::jobs::receive::{
-        DIRECT_COPY_WINDOW_BYTES, Disagreement, Expected, Reading, Received, Receiver, Sender,
-        Transfer,
+        DIRECT_COPY_WINDOW_BYTES, DirectCopy, Disagreement, Expected, Reading, Received, Receiver,
+        Sender, Transfer,
     };
 }
 

@@ -162,7 +162,7 @@ fn refuse_plaintext_copies(context: &Context, path: &Path, options: &Options) ->
 
     // Opening the input records in the options whether anything had to be decrypted.
     Input::open(path, &options.reading, &context.ui)?;
-    if !options.reading.unargs.has_plaintext() {
+    if !options.reading.unpacking.has_plaintext() {
         return Ok(());
     }
 
