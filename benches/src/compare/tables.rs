@@ -198,8 +198,8 @@ fn stages(job: &JobAnswer) -> Vec<Block> {
         ]
     });
     let meaning = match limiting.as_str() {
+        "receive" if job.name == DIRECT => " (SHA-256, the db file and the destination)",
         "receive" => " (the member, the network and SHA-256)",
-        "copy" => " (SHA-256, the db file and the destination)",
         "write" if job.ours.saved_bytes.is_some() => {
             " (compression, encryption and the destination)"
         }

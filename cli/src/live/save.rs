@@ -1,6 +1,6 @@
 //! Chooses a member, and receives its snapshot in at most three attempts.
 
-use std::{fmt::Display, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
@@ -235,13 +235,13 @@ impl<'c> Cluster<'c> {
 
     /// Passes the member's snapshot to `transfer`, from its db file if that is requested and safe.
     async fn fill(&self, transfer: &mut Transfer<'_>, client: &mut Client) -> Result<()> {
-        let warn = |data_dir: &Path, reason: &dyn Display| {
+        let warn = |data_dir: &Path, reason: anyhow::Error| {
             self.context.warn(&format!(
-                "warning: the db in {} is not copied directly, so the member sends the whole snapshot: {reason}",
+                "warning: the db in {} is not copied directly, so the member sends the whole snapshot: {reason:#}",
                 data_dir.display()
             ));
         };
-        let open = |dir| Some((dir, OpenDb::open(dir).inspect_err(|it| warn(dir, it)).ok()?));
+        let open = |dir| Some((dir, OpenDb::open(dir).map_err(|it| warn(dir, it.into())).ok()?));
         let mut unexamined_db = self.data_dir.and_then(open);
 
         let mut stream = client.request_snapshot().await?;
@@ -251,7 +251,7 @@ impl<'c> Cluster<'c> {
                 continue;
             };
             let copy = transfer.begin_direct_copy(&db, client.route.peer());
-            let Ok(Some(mut copy)) = copy.inspect_err(|reason| warn(data_dir, reason)) else {
+            let Ok(Some(mut copy)) = copy.map_err(|reason| warn(data_dir, reason.into())) else {
                 continue;
             };
 

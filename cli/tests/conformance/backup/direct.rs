@@ -214,7 +214,7 @@ fn fallbacks(dir: &Path) -> Result<()> {
     rewrite(&member.gateway(), KEYS, &mut Rng::with_seed(1))?;
     falls_back(url, "other", "a proxy or another member")?;
     falls_back(&proxy::start(url, |_| true)?, "data", "a proxy or another member")?;
-    falls_back(url, "missing", "missing")?;
+    falls_back(url, "missing", "No such file")?;
 
     desk.ok("cp -r data older")?;
     rewrite(&member.gateway(), 10, &mut Rng::with_seed(2))?;

@@ -52,7 +52,6 @@ impl<'t> Transfer<'t> {
 
         db.require_sent_by(peer)?;
         self.hasher.add(&mem::take(&mut self.tail));
-        self.job.progress.begin("copy", db_bytes - self.bytes);
         let buffers = Default::default();
         Ok(Some(DirectCopy { transfer: self, db, db_bytes, buffers, proof_bytes: 0 }))
     }
