@@ -106,7 +106,10 @@ class Judge:
         if not found:
             return f"no event of the kind {' or '.join(sought.kinds)} stands out there"
         users = {user for it in found for user in it["users"]}
-        if self.plan.has_auth and sought.user and sought.user not in users:
+        # etcd revokes an expired lease as root, so the files cannot tell that from root's request.
+        may_be_expiry = sought.user == "root" and "lease-end" in sought.kinds
+        is_expected = self.plan.has_auth and sought.user and not may_be_expiry
+        if is_expected and sought.user not in users:
             self.fault("omits the user", f"{sought.user}: {found[0]['summary']}")
         stated = [int(n) for it in found for n in re.findall(r"\b\d+\b", it["summary"])]
         if sought.numbers and not any(it in sought.numbers for it in stated):
