@@ -79,6 +79,9 @@ pub struct Bench {
     /// Compress the saved snapshots, and encrypt them with a passphrase from the terminal or from ETCDSNAP_PASSPHRASE.
     #[arg(long, conflicts_with = "encrypt")]
     pub passphrase: bool,
+    /// The commands that are measured read the variable themselves.
+    #[arg(long, env = "SOURCE_DATE_EPOCH", hide = true)]
+    pub created: Option<u32>,
     /// Omit free pages from the saved snapshots.
     #[arg(long)]
     pub compact: bool,

@@ -129,7 +129,7 @@ impl Words for ReportWords {
     }
 
     fn details(&self, event: &Event) -> Option<String> {
-        super::event_details::command(event, &self.0)
+        super::event_details::command(event, &self.0.clone().without(&["--no-mmap"]))
     }
 
     fn refused(&self, path: &Path, error: &Error) {

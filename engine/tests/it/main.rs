@@ -43,6 +43,7 @@ mod overlapped;
 mod patch;
 mod paths;
 #[cfg(feature = "kube")]
+mod progress;
 mod rbac;
 mod readable;
 mod reader;

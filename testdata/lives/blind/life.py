@@ -140,7 +140,7 @@ class Life(ExitStack):
     def restore(self, backup: Path, bump: int) -> int:
         """Returns the first revision. The record forgets what the cluster has lost."""
         self.watch.catch_up(self.client)
-        kept = max(it.revision for it in Db(backup).changes())
+        kept = Db(backup).last_revision()
         flags = [f"--bump-revision={bump}", "--mark-compacted"] if bump else []
         self.cluster.restore(backup, *flags)
         for of_revision in self.watch.changes, self.users, self.managers:

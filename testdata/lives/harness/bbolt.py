@@ -93,6 +93,10 @@ class Db:
             if key := record.get(1, b"").decode(errors="backslashreplace"):
                 yield Change(record.get(3, 0), key, value, *numbers)
 
+    def last_revision(self) -> int:
+        """The value of a deletion has no revision, but its name does."""
+        return int.from_bytes(self.buckets[b"key"][-1].key[:8])
+
     def state(self) -> State:
         leases = (fields(it.value) for it in self.buckets[b"lease"])
         ttls = {it[1]: it[2] for it in leases}

@@ -144,12 +144,31 @@ fn a_changed_value_is_damage_and_hides_no_event() {
 }
 
 #[test]
+fn a_snapshot_from_the_leader_stands_out_before_any_compaction() {
+    let dir = case("received-snapshot-is-missed");
+    let [event] = standing_out(dir.path(), "m3", 0).try_into().unwrap();
+    assert_eq!(
+        fields(&event, "/kind /firstEntry /lastEntry"),
+        json!(["received-snapshot", 606, 797])
+    );
+}
+
+#[test]
+fn a_member_that_joined_late_does_not_repeat_a_change_of_the_membership() {
+    let dir = unpack("cluster3-36");
+    let [event] = standing_out(dir.path(), "n3 n0", 0).try_into().unwrap();
+    assert_eq!(fields(&event, "/kind /firstEntry /lastEntry"), json!(["membership", 1481, 1483]));
+}
+
+#[test]
 fn kubernetes_events_are_about_objects_and_clients() {
     let dir = unpack("kube-36");
     for input in ["data", "snapshot.db", "data snapshot.db"] {
         let [event] = standing_out(dir.path(), input, 0).try_into().unwrap();
         assert_eq!(fields(&event, "/kind /name"), json!(["namespace-deletion", "monitoring"]));
-        assert!(output_of_command(dir.path(), &event).contains("monitoring-app0-cfg"));
+        // Without their key, the encrypted Secrets make the list incomplete.
+        let command = event["command"].as_str().unwrap().strip_prefix("etcdsnap ").unwrap();
+        assert!(shown(dir.path(), command, 1).contains("monitoring-app0-cfg"));
     }
 
     let dir = case("wrong-client-named");
@@ -189,11 +208,13 @@ fn a_backup_lacks_the_compacted_revisions_and_the_deleted_keys_too() {
         json!(["fewer-keys", "/users/", 30, 0])
     );
 
-    // The names give the order, so a return to the old state is no further loss.
+    // The file times give the order, so a return to the old state is no further loss.
     fs::create_dir(dir.join("nights")).unwrap();
     for (name, day) in [("old", 1), ("new", 2), ("old", 3)] {
         let night = format!("nights/etcd-2027-01-0{day}.db");
-        fs::copy(dir.join(format!("backups/{name}.db")), dir.join(night)).unwrap();
+        fs::copy(dir.join(format!("backups/{name}.db")), dir.join(&night)).unwrap();
+        let time = SystemTime::UNIX_EPOCH + Duration::from_hours(500_000 - 24 * (9 - day));
+        File::open(dir.join(night)).unwrap().set_modified(time).unwrap();
     }
     let events =
         Vec::from_iter(standing_out(dir, "nights", 0).iter().map(|it| fields(it, "/kind /path")));

@@ -187,7 +187,7 @@ fn a_save_uses_the_options_and_leaves_the_destination_as_it_was() {
     }
 
     for (words, why) in [
-        ("snapshot.db --job verify --compress", "only the jobs save and save-live"),
+        ("snapshot.db --job verify --compress", "only the jobs save, save-live and save-direct"),
         ("snapshot.db --destination missing/", "missing/"),
         ("snapshot.db --scale 2 --job kube-get", "no Kubernetes objects"),
         ("snapshot.db --endpoints 127.0.0.1:1", "either a running member or a file"),

@@ -68,10 +68,11 @@ impl DeferredProgress<'_> {
     fn show(&self) {
         let mut state = self.state();
         state.shown = true;
-        for (stage, total_bytes) in &state.stages {
-            self.progress.begin(stage, *total_bytes);
+        let mut stages = state.stages.iter().peekable();
+        while let Some(&(stage, total_bytes)) = stages.next() {
+            self.progress.begin(stage, total_bytes);
+            self.progress.advance(stages.peek().map_or(state.done_bytes, |_| total_bytes));
         }
-        self.progress.advance(state.done_bytes);
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     base::limits::Limits,
     base::page_cache::{Others, Passes, Sequential},
     base::parallel,
-    base::progress::{Interrupted, Progress},
+    base::progress::{CancellationOnly, Interrupted, Progress},
     base::sha256::{Digest, Sha256Hasher},
     formats::bolt::{
         self, Db, ReadError,
@@ -69,7 +69,11 @@ pub(crate) fn verify_with_read_passes(
         Trailer::Present(stored) => compute_digests(image, stored, &sequential, progress).map(Some),
         Trailer::Absent | Trailer::Odd { .. } => Ok(None),
     };
-    let structure = || check_structure(image, &db, &meta, &others, storage, progress);
+    // Only one stage is shown at a time, and the digest usually takes longer.
+    let is_beside_digest = image.hints.is_empty() && matches!(image.trailer(), Trailer::Present(_));
+    let shown: &dyn Progress =
+        if is_beside_digest { &CancellationOnly(progress) } else { progress };
+    let structure = || check_structure(image, &db, &meta, &others, storage, shown);
     // The scan may wait for the digest. That is safe because `join` begins its first task at once.
     // A digest on all threads comes first instead, because its thread could pick up the scan, and
     // then wait for itself.
@@ -109,7 +113,6 @@ pub(crate) fn has_right_digest(
     progress: &dyn Progress,
 ) -> Result<bool, Interrupted> {
     let Trailer::Present(stored) = image.trailer() else { return Ok(true) };
-    progress.begin("verify", image.database().len() as u64);
     let (_, sequential) = Others::with_sequential(Passes::Several);
     Ok(compute_digests(image, stored, &sequential, progress)?.0 == stored)
 }
@@ -128,6 +131,7 @@ fn compute_digests(
         STEP_BYTES_PER_THREAD * rayon::current_num_threads().min(MAX_STEP_THREADS)
     };
 
+    progress.begin("verify", image.database().len() as u64);
     let mut hasher = image.hashed.cloned().unwrap_or_default();
     progress.advance(hasher.len_bytes());
     let rest = image.database().get(hasher.len_bytes() as usize..).unwrap_or_default();

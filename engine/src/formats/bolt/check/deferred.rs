@@ -18,7 +18,7 @@ use super::{
 use crate::{
     base::finding::{self, Finding, Severity},
     base::page_cache::{self, Others},
-    base::progress::{Progress, Silent},
+    base::progress::{CancellationOnly, Progress, Silent},
     formats::bolt::{
         Bucket, Db, PageId, bucket::Root, freelist::Freelist, map::Totals, page_set::PageSet,
         walk::Subtree,
@@ -69,9 +69,10 @@ pub fn check_during<T>(
             parts: OnceLock::new(),
             is_irregular: AtomicBool::new(false),
         };
+        // Nearly all pages are checked within the stage of `job`.
+        let progress = &CancellationOnly(progress);
         let checker = Checker { db: *db, state: &deferred.state, progress };
 
-        progress.begin("check", db.bytes_in_file());
         checker.check_buckets(Some(root)).ok()?;
         let result = job(&db.with_deferred_check(&deferred));
         ensure(deferred.has_passed()).ok()?;

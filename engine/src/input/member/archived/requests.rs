@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use super::{ArchivePosition, position::TimeWindow};
 use crate::{
+    base::time::Time,
     formats::pb::{
         entry::Decoded,
         requestpb::{InternalRaftRequest, KeyWrite},
     },
-    input::clock::{Bound, Bounds, Source},
 };
 
 /// An entry that was applied from a continuous archive.
@@ -84,9 +84,9 @@ impl ArchivedRequest {
         self.user.as_deref()
     }
 
-    pub fn written(&self) -> Bounds {
-        let bound = |time| Some(Bound { time, source: Source::Archive });
-        Bounds { not_before: bound(self.written.earliest), not_after: bound(self.written.latest) }
+    /// The earliest and the latest time at which it can have been written.
+    pub fn written(&self) -> [Time; 2] {
+        [self.written.earliest, self.written.latest]
     }
 }
 

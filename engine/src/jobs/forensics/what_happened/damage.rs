@@ -73,6 +73,11 @@ impl<'a> AffectedKeys<'a> {
         }
     }
 
+    /// Adds keys whose records are readable, but wrong.
+    pub fn extend(&mut self, keys: &'a BTreeSet<Vec<u8>>) {
+        self.since_compaction.extend(keys.iter().map(Vec::as_slice));
+    }
+
     /// Returns the number of affected keys, and the first of them.
     pub fn finish(&self) -> (u64, Vec<KeyName>) {
         let keys = || self.since_compaction.union(&self.at_compaction);

@@ -18,6 +18,7 @@ use crate::{
         },
         wal::EntryProposer,
     },
+    input::clock::{Bound, Bounds, Source},
     input::{
         member::ArchivedContent,
         wal_changes::{BATCH, Outcome, WalChanges},
@@ -82,9 +83,11 @@ pub(super) fn read_entries(
     let archive = input.position_in_wal_archive();
     for request in archive.iter().flat_map(|it| it.requests.iter()) {
         // The raft indexes start again with each timeline, so only the revisions order them.
+        let [not_before, not_after] =
+            request.written().map(|time| Some(Bound { time, source: Source::Archive }));
         let position = Position {
             reached: request.revision,
-            written: request.written(),
+            written: Bounds { not_before, not_after },
             ..Position::default()
         };
         let origin =

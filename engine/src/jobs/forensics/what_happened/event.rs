@@ -313,6 +313,18 @@ pub enum MembershipChange {
     RemovedByForce(Member),
 }
 
+impl MembershipChange {
+    pub(super) fn member(&self) -> &Member {
+        let (Self::Added(member)
+        | Self::AddedAsLearner(member)
+        | Self::Promoted(member)
+        | Self::Updated(member)
+        | Self::Removed(member)
+        | Self::RemovedByForce(member)) = self;
+        member
+    }
+}
+
 /// A change of the users, the roles or authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "change", rename_all = "kebab-case")]

@@ -1,6 +1,9 @@
 //! Finds the events of one input.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use super::{
     Covered, Details, Event, EventKind, Keys, Member, Options, Scope, Span, WalEnd,
@@ -11,7 +14,7 @@ use super::{
     file_times::FileTimes,
     groups::{GroupName, Groups},
     history::{Change, History, Position},
-    records::agree_with_wal,
+    records::keys_differing_from_wal,
     tally::{self, Counted},
 };
 use crate::{
@@ -54,6 +57,8 @@ struct Found {
     owner: Option<Member>,
     affected_keys: (u64, Vec<KeyName>),
     file_damage: Vec<Finding>,
+    /// The coverage omits these gaps of the WAL if the db still has their changes.
+    received_snapshots: Vec<HistoryGap>,
     revision_before: i64,
     revision: Option<i64>,
     is_only_setup: bool,
@@ -68,23 +73,17 @@ pub(super) fn examine(
     let wanted = WantedChanges { since: options.since, ..WantedChanges::default() };
     let reading = member::Options { salvage: true, ..options.reading.accepting_loss() };
     let reading = reading.with_changes(wanted).searching_wal_history_if(true);
-    let ask_with = |compares_records_itself| {
-        let reading = reading.with_job(|job| job.compares_records_itself = compares_records_itself);
-        ask(path, &reading, progress, |input| find(input, &reading, progress))
-    };
-    // Rebuilding the db takes much memory, so that only serves to judge a record that differs.
-    let mut answered = ask_with(true)?;
-    if answered.answer.is_none() {
-        answered = ask_with(false)?;
-    }
-    let Answered { answer: Some(found), mut state, .. } = answered else {
-        unreachable!("only the first attempt compares the records")
-    };
+    let reading = reading.with_job(|job| job.compares_records_itself = true);
+    let Answered { answer: found, mut state, .. } =
+        ask(path, &reading, progress, |input| find(input, &reading, progress))?;
     state.count(found.file_damage);
 
     let Found { mut candidates, mut scope, span, mut wal_end, wal_modified, revision, .. } = found;
     let gaps = state.coverage.iter().flat_map(|coverage| &coverage.gaps);
-    for gap in gaps {
+    let is_new = |gap: &&HistoryGap| {
+        !gaps.clone().any(|it| (it.cause, it.last_entry) == (gap.cause, gap.last_entry))
+    };
+    for gap in gaps.clone().chain(found.received_snapshots.iter().filter(is_new)) {
         if gap.cause == GapCause::LeaderSnapshot {
             candidates.push((received_snapshot(gap, found.owner.clone()), None));
         }
@@ -138,20 +137,13 @@ pub(super) fn unreadable(path: &Path, finding: String) -> Examined {
     Examined { covered, events, revision_before: 0, key_counts: None }
 }
 
-/// Returns `None` if it compares the records with the WAL, and one of them differs.
-fn find(
-    input: &Input,
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> Result<Option<Found>, Error> {
+fn find(input: &Input, reading: &member::Options, progress: &dyn Progress) -> Result<Found, Error> {
     let space = input.key_space(progress)?;
     let wal = WalChanges::read_and_cache_extent(input, progress)?;
-    let compares_records = reading.job.compares_records_itself
-        && !input.is_salvaged()
-        && input.wal().is_some_and(WalFacts::can_rebuild_db);
-    if compares_records && !agree_with_wal(&space, &wal, progress)? {
-        return Ok(None);
-    }
+    let differing_keys = match input.wal().is_some_and(WalFacts::can_rebuild_db) {
+        true if !input.is_salvaged() => keys_differing_from_wal(&space, &wal, progress)?,
+        _ => BTreeSet::new(),
+    };
     let file_times = FileTimes::of(input, &wal);
     let mut entries = read_entries(input, &wal, &file_times, progress)?;
     let past = WalHistory::of_requests(&wal, input, &space, &|_| true, progress)?;
@@ -196,7 +188,19 @@ fn find(
     let (first_written, last_written) = (first.written, last.written);
     let revision = space.current_revision();
     let owner = input.wal().and_then(|wal| wal.metadata).map(|it| MemberId(it.node_id()));
-    Ok(Some(Found {
+    // Rebuilding the db takes much memory, so that only serves to judge a record that differs.
+    let reading = reading.with_job(|job| job.compares_records_itself = differing_keys.is_empty());
+    let file_damage = damage_beside_db(input, &reading, progress)?;
+    if file_damage.iter().any(|finding| finding.code == Code::ValueChanged) {
+        affected_keys.extend(&differing_keys);
+    }
+    let extent = WalChanges::extent_of(input, progress)?;
+    let gaps = extent.iter().flat_map(|extent| &extent.gaps);
+    Ok(Found {
+        received_snapshots: gaps
+            .filter(|gap| gap.cause == GapCause::LeaderSnapshot)
+            .copied()
+            .collect(),
         candidates: candidates.into_iter().zip(counted).collect(),
         scope: scope_of(input, space.compact_revision()),
         span: Span::between(first, last),
@@ -208,14 +212,14 @@ fn find(
         wal_modified: file_times.last_segment_modified,
         owner: owner.map(|id| MemberNames::of(input).member(id)),
         affected_keys: affected_keys.finish(),
-        file_damage: damage_beside_db(input, reading, progress)?,
+        file_damage,
         first_written,
         last_written,
         revision_before: ends.map_or(revision, |(first, _)| first.reached.saturating_sub(1)),
         revision: (!input.is_wal_only()).then_some(revision),
         is_only_setup: groups.is_setup() && groups.requests > 0,
         key_counts: key_counts(input, &groups),
-    }))
+    })
 }
 
 fn precedes(entry: &Entry, change: &Change<'_>) -> bool {

@@ -1,5 +1,7 @@
 //! Compares the records of a db with the requests that wrote them, without rebuilding the db.
 
+use std::collections::BTreeSet;
+
 use crate::{
     base::progress::Progress,
     error::Error,
@@ -7,25 +9,25 @@ use crate::{
     keyspace::mvcc::{KeySpace, Record, log},
 };
 
-/// Whether each record in `space` is a write of the request that has created its revision. `wal`
-/// must have all entries since the first.
-pub(super) fn agree_with_wal(
+/// Returns the keys with a record in `space` that is no write of the request that has created its
+/// revision. `wal` must have all entries since the first.
+pub(super) fn keys_differing_from_wal(
     space: &KeySpace<'_>,
     wal: &WalChanges<'_>,
     progress: &dyn Progress,
-) -> Result<bool, Error> {
+) -> Result<BTreeSet<Vec<u8>>, Error> {
     let revision_at = |position| Some((wal.committed_revision(position)?, position));
     let positions = Vec::from_iter((0..wal.len()).filter_map(revision_at));
     let request_of =
         |revision| wal.get(positions[positions.binary_search_by_key(&revision, |it| it.0).ok()?].1);
 
-    let mut do_all_agree = true;
+    let mut all_keys = BTreeSet::new();
     log::changes(
         space,
         &log::Span::default(),
         progress,
         |records| {
-            let mut last = None;
+            let (mut last, mut keys) = (None, Vec::new());
             for record in records {
                 let Record { key, kv } = record?;
                 let revision = key.revision.main;
@@ -39,15 +41,15 @@ pub(super) fn agree_with_wal(
                     _ => key.tombstone,
                 });
                 if !is_written {
-                    return Ok(false);
+                    keys.push(kv.key.to_vec());
                 }
             }
-            Ok(true)
+            Ok(keys)
         },
-        |do_agree| {
-            do_all_agree &= do_agree;
+        |keys| {
+            all_keys.extend(keys);
             Ok::<_, Error>(())
         },
     )?;
-    Ok(do_all_agree)
+    Ok(all_keys)
 }

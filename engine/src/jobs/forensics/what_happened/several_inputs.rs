@@ -152,7 +152,8 @@ fn is_same(one: &Event, other: &Event) -> bool {
                 || is_deletion(own) && is_deletion(other_kind))
                 && changes.keys.overlaps(&others.keys)
         }
-        (own, other_kind, ..) => own == other_kind || has_all_entries(one, other),
+        _ if has_all_entries(one, other) => return true,
+        (own, other_kind, ..) => own == other_kind,
     };
     have_same_subject && first <= other_last && other_first <= last
 }
@@ -162,12 +163,21 @@ fn has_all_entries(one: &Event, other: &Event) -> bool {
     use EventKind::*;
 
     let entries = |event: &Event| event.span.first_entry.zip(event.span.last_entry);
+    // The WAL of a member that has joined late may not show the revision of its first entries.
+    let is_same_cluster = match (&one.kind, &other.kind) {
+        (Membership { steps }, Membership { steps: others }) => {
+            others.iter().all(|it| steps.iter().any(|own| own.member().id == it.member().id))
+        }
+        _ => {
+            one.revisions_reached.0 <= other.revisions_reached.1
+                && other.revisions_reached.0 <= one.revisions_reached.1
+        }
+    };
     matches!(
         one.kind,
         Membership { .. } | Elections { .. } | Alarm { .. } | Access { .. } | Refusals { .. }
     ) && discriminant(&one.kind) == discriminant(&other.kind)
-        && one.revisions_reached.0 <= other.revisions_reached.1
-        && other.revisions_reached.0 <= one.revisions_reached.1
+        && is_same_cluster
         && entries(one).zip(entries(other)).is_some_and(|(own, it)| own.0 <= it.0 && it.1 <= own.1)
 }
 
