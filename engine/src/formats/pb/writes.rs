@@ -113,3 +113,22 @@ impl Decoded {
         request.into_iter().flat_map(|request| request.operations())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_comparison_of_a_key_counts_among_few_and_many() {
+        for count in [4, 100] {
+            let conditions = Vec::from_iter((0..count).map(|number: u8| Compare {
+                target: CompareTarget::Mod as i32,
+                key: vec![number / 2],
+                target_union: Some(TargetUnion::ModRevision(number.into())),
+                ..Compare::default()
+            }));
+            let required = required_mod_revisions(&conditions);
+            assert_eq!([required(&[1]), required(&[200])], [Some(2), None]);
+        }
+    }
+}

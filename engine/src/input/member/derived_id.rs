@@ -21,9 +21,12 @@ impl Opened {
     /// Returns the hash of `snapshot status` and the number of key-value pairs, without
     /// decompressing anything again.
     pub(crate) fn status_hash(&self, progress: &dyn Progress) -> Result<(u32, u64), ReadError> {
-        let Some(snapshot) = self.still_compressed_db() else {
-            return status_hash(&self.database()?, progress);
+        let hash_db = || {
+            let db = self.database()?;
+            progress.begin("status", db.bytes_in_file());
+            status_hash(&db, progress)
         };
+        let Some(snapshot) = self.still_compressed_db() else { return hash_db() };
         let snapshot_hash = snapshot.tree_summary.status_hash;
         if !self.has_wal_changes_over(snapshot) {
             return Ok((snapshot_hash.crc.value(), snapshot_hash.entries));
@@ -31,7 +34,7 @@ impl Opened {
 
         // The outline, which is the db in memory without its compressed values, has the changes
         // from the WAL. The snapshot has the older values.
-        let (outline_crc, entries) = status_hash(&self.database()?, progress)?;
+        let (outline_crc, entries) = hash_db()?;
         Ok((snapshot_hash.crc.value() ^ outline_crc, entries))
     }
 

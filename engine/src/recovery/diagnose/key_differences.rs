@@ -5,7 +5,7 @@ use std::{cmp::Ordering, ops::RangeInclusive};
 use super::{Difference, compare, compare::are_equal_except_value, paired::pair_sorted};
 use crate::{
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
-    base::progress::Progress,
+    base::progress::{CancellationOnly, Progress},
     formats::bolt::{Bucket, Item},
     formats::pb::wire::KeyValueRef,
     keyspace::mvcc::{self, KeySpace, Record, View},
@@ -27,6 +27,8 @@ pub(super) fn find_key_space_difference(
     from_wal: &Store<'_>,
     progress: &dyn Progress,
 ) -> Result<Option<KeySpaceDifference>, mvcc::Error> {
+    // The number of passes is not known beforehand.
+    let progress = &CancellationOnly(progress);
     let db_keys = KeySpace::open(from_db)?;
     let wal_keys = KeySpace::open(from_wal)?;
     let db_revision = db_keys.current_revision();
