@@ -1,4 +1,8 @@
 //! Checks that a cluster can send its data to a new member, before a rejoin removes the old one.
+//!
+//! An affected release can panic at a request for the snapshot of a deleted db, and then loses that
+//! db. So the request is only sent if a rejoin is about to cause the same one, or if this node's own
+//! files are gone for good.
 
 use std::{fs::File, io::Write as _, os::fd::AsRawFd as _, path::PathBuf, slice};
 
@@ -26,6 +30,13 @@ const MAX_DOCTOR_DB_BYTES: u64 = 256 << 20;
 /// Sets [`Peer::snapshot_fault`] for the leader of `cluster`. If this node is the leader, any other
 /// voter may succeed it.
 pub(super) fn add_faults(host: &Host<'_>, observation: &mut Observation, cluster: &MemberStatus) {
+    let is_doctor = host.request.verb == Verb::Doctor;
+    let has_wal = observation.data.has_log && observation.data.has_wal_start;
+    let has_lost_all_files = observation.has_deleted_db_open() && !has_wal;
+    if is_doctor && !has_lost_all_files {
+        return;
+    }
+
     let status_of = |peer: &Peer| {
         let status = peer.reply.status_if_serving().filter(|_| !peer.reply.is_learner())?;
         status.is_reached_through(cluster).then(|| status.clone())
@@ -39,7 +50,6 @@ pub(super) fn add_faults(host: &Host<'_>, observation: &mut Observation, cluster
             && status.sends_snapshot_by_path()
             && status.permission_error.is_none()
         {
-            let is_doctor = host.request.verb == Verb::Doctor;
             let is_large = status.details.iter().any(|it| it.db_bytes > MAX_DOCTOR_DB_BYTES);
             if is_doctor && is_large {
                 continue;
