@@ -60,6 +60,7 @@ pub const GROUPS: &[Group] = &[
         row("find", "find PATH /7/0001", EACH),
         row("history", "history PATH k/8540947/7/00012", EACH),
         row("log", "log PATH", EACH),
+        row("what-happened", "what-happened PATH", EACH),
         row("diff", "diff PATH in/peer", EACH),
         row("top", "top PATH", EACH),
         row("leases", "leases PATH", EACH),
