@@ -24,7 +24,7 @@ const FILES: &str = r#"
     for name in backup.db backup/night.db broken.db copy/member/snap/db IN; do cp fixture/snapshot.db $name; done
     for n in 1 2 3; do cp "$TESTDATA/kubeadm/1.36.3-cp$n.yaml" cp$n.yaml; done
     tar xf "$TESTDATA/cases/learner-promotion-3515"/*.zst --exclude '*.tmp'; truncate -s 64K n?/member/*/*
-    tar xf "$TESTDATA/cases/several-incidents"/*.zst; truncate -s 128K m1/member/wal/*
+    tar xf "$TESTDATA/cases/several-incidents"/*.zst; truncate -s 1M m1/member/wal/*
     echo 'SET autoinstall_known_extensions = false;' > .duckdbrc
     cp -r n1 DIR; mv n1 cp1; mv n2 cp2; mv n3 cp3"#;
 /// A member with a damaged db, its older backups, one that is cut short, and a disk with a deleted db.
