@@ -21,6 +21,7 @@ use crate::{
 };
 
 const MAX_LISTED_KEYS: usize = 10;
+const MAX_FINDING_BYTES: usize = 300;
 
 /// Finds the changes whose records a damaged db should have, but cannot give.
 pub(super) struct AffectedKeys<'a> {
@@ -110,6 +111,10 @@ pub(super) fn damage_of(
     }
     let findings = state.counted_findings().filter(|finding| finding.counts(&[]));
     let first = findings.min_by_key(|finding| finding.severity != Severity::Damage);
-    let finding = first.map(Finding::message_for_people).unwrap_or_default();
+    let mut finding = first.map(Finding::message_for_people).unwrap_or_default();
+    // A long list of keys would push other events off the screen, and `verify` prints it.
+    if let Some(start_of_list) = finding.find(": ").filter(|_| finding.len() > MAX_FINDING_BYTES) {
+        finding.truncate(start_of_list);
+    }
     Some(EventKind::Damage { finding, affected_keys, keys })
 }
