@@ -36,7 +36,7 @@ pub fn cache_bytes() -> Option<u64> {
     lowest_limit(&|path| fs::read_to_string(path).ok(), false)
 }
 
-/// Like [`cache_bytes`], less what the control groups use and cannot give back.
+/// Like `cache_bytes`, less what the control groups use and cannot give back.
 pub fn free_memory() -> Option<u64> {
     lowest_limit(&|path| fs::read_to_string(path).ok(), true)
 }
