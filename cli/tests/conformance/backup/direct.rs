@@ -254,7 +254,11 @@ fn received_snapshot(dir: &Path) -> Result<()> {
         status.is_ok_and(|status| status["leader"] == status["header"]["member_id"])
     };
 
-    for round in 0..if is_long() { 8 } else { 1 } {
+    for round in 0..if is_long() { 4 } else { 1 } {
+        if round > 0 {
+            // After it has sent a snapshot, the leader keeps its entries for 30 seconds.
+            std::thread::sleep(Duration::from_secs(31));
+        }
         let leader = members.iter().find(is_leader).context("no leader")?;
         let follower = members.iter().find(|it| !is_leader(it)).context("no follower")?;
         let applied = || anyhow::Ok(follower.log()?.matches("\"applied snapshot\"").count());
