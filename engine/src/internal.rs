@@ -70,7 +70,7 @@ pub use crate::base::os::free_memory;
 pub mod receive {
     pub use crate::jobs::receive::{
         DIRECT_COPY_WINDOW_BYTES, DirectCopy, Disagreement, Expected, Reading, Received, Receiver,
-        Sender, Transfer,
+        Sender, Transfer, is_copied_directly,
     };
 }
 

@@ -23,7 +23,7 @@ pub struct Save {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Save the running member that the ETCDCTL_* variables name, even with --data-dir. Any connection flag implies this.
-    #[arg(long, conflicts_with = "second")]
+    #[arg(long)]
     pub live: bool,
     /// Omit free pages and the deleted data in them. Keys and history stay the same.
     #[arg(long)]
@@ -72,6 +72,10 @@ impl Save {
         match (&self.data_dir, &self.second) {
             (Some(_), None) if self.live || self.any || has_flags => Ok(None),
             (Some(data_dir), None) => Ok(Some(data_dir)),
+            (None, Some(_)) if self.live => Err(anyhow::anyhow!(
+                "to copy the db of a running member directly, pass --data-dir {}",
+                self.first.display()
+            )),
             (None, Some(_)) => Ok(Some(&self.first)),
             (Some(data_dir), Some(_)) => Err(anyhow::anyhow!(
                 "pass either --data-dir {} or {}, not both",

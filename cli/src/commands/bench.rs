@@ -63,12 +63,13 @@ pub fn run(context: &Context, args: &Bench, connection: &Connection) -> Result<e
             if args.data_dir.is_some() {
                 context.warn("warning: etcd counts each direct copy as a failed request, so this benchmark can fire its alert on failed gRPC requests");
             }
-            let member = crate::live::ProbedMember::connect(context, connection, args.any)?;
-            return measure(
+            let member = crate::live::ProbedMember::connect(
                 context,
-                &Subject::Live(member.describe(args.data_dir.clone())?),
-                &options,
-            );
+                connection,
+                args.any,
+                args.data_dir.as_deref(),
+            )?;
+            return measure(context, &Subject::Live(member.describe()?), &options);
         }
         #[cfg(not(feature = "live"))]
         anyhow::bail!(super::OFFLINE);

@@ -1,8 +1,8 @@
 //! The member whose backup `bench` measures. This module only reads from it.
 
-use std::{collections::BTreeMap, env, ffi::OsString, fmt, io, path::PathBuf};
+use std::{collections::BTreeMap, env, ffi::OsString, fmt, io, path::Path};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use etcdsnap_benches::compare::{LiveMember, Probe, Variables};
 use etcdsnap_engine::jobs::archive::Member as _;
 
@@ -18,28 +18,45 @@ pub struct ProbedMember<'p> {
     session: Session<'p>,
     endpoint: String,
     variables: Variables,
+    data_dir: Option<&'p Path>,
 }
 
 impl<'p> ProbedMember<'p> {
     /// Chooses the member once, so that all programs and the reads use the same one.
-    pub fn connect(context: &'p Context, connection: &Connection, any: bool) -> Result<Self> {
-        let cluster = Cluster::new(context, connection, any, None)?;
-        let endpoint = cluster.healthiest()?.endpoint;
+    pub fn connect(
+        context: &'p Context,
+        connection: &Connection,
+        any: bool,
+        data_dir: Option<&'p Path>,
+    ) -> Result<Self> {
+        let cluster = Cluster::new(context, connection, any, data_dir)?;
+        let (sender, is_direct) = cluster.predict()?;
+        if let Some(dir) = data_dir.map(Path::display) {
+            let is_direct =
+                is_direct.with_context(|| format!("the db in {dir} cannot be copied directly"))?;
+            ensure!(is_direct, "the db in {dir} is too small for a direct copy: remove --data-dir");
+        }
+        let endpoint = sender.endpoint;
         let variables = child_variables(connection, &cluster.settings, &endpoint);
         let settings =
             Settings { endpoints: vec![endpoint.clone()], ..Settings::clone(&cluster.settings) };
-        Ok(Self { session: Session::with_settings(context, settings)?, endpoint, variables })
+        Ok(Self {
+            session: Session::with_settings(context, settings)?,
+            endpoint,
+            variables,
+            data_dir,
+        })
     }
 
-    /// Describes the member for a benchmark. `data_dir` is its data dir, if the user has named it.
-    pub fn describe(&self, data_dir: Option<PathBuf>) -> Result<LiveMember<'_>> {
+    /// Describes the member for a benchmark.
+    pub fn describe(&self) -> Result<LiveMember<'_>> {
         let status = self.session.status()?;
         Ok(LiveMember {
             endpoint: self.endpoint.clone(),
             db_bytes: status.db_size.try_into().context("the member reports a negative size")?,
             revision: status.header.context("the member reports no revision")?.revision,
             connection: self.variables.clone(),
-            data_dir,
+            data_dir: self.data_dir.map(Path::to_owned),
             probe: self,
         })
     }

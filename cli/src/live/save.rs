@@ -8,7 +8,10 @@ use etcdsnap_engine::{
     internal::{
         datadir::OpenDb,
         node_files::NodeFiles,
-        receive::{DIRECT_COPY_WINDOW_BYTES, Disagreement, Received, Receiver, Sender, Transfer},
+        receive::{
+            DIRECT_COPY_WINDOW_BYTES, Disagreement, Received, Receiver, Sender, Transfer,
+            is_copied_directly,
+        },
     },
     jobs::save::Options,
     progress::Progress as _,
@@ -50,7 +53,12 @@ pub fn save(
     let receiver = Receiver::new(args.out(), options, &context.ui)?;
     let cluster = Cluster::new(context, connection, args.any, args.data_dir.as_deref())?;
     if options.dry_run {
-        let expected = receiver.expect(cluster.healthiest()?)?;
+        let (sender, direct_copy) = cluster.predict()?;
+        let expected = receiver.expect(sender)?;
+        let is_direct = direct_copy.unwrap_or_else(|reason| {
+            cluster.warn_of_stream(&reason);
+            false
+        });
         context.warn_if_file_replaced(&expected.output);
         if let Some(root) = &options.node_files {
             let files = NodeFiles::collect(root)?;
@@ -63,7 +71,11 @@ pub fn save(
             Format::Json => output::json(&expected)?,
             _ => {
                 let mut text = output::render_planned_files(&expected.planned);
-                for (label, value) in source_facts(&expected.sender, None) {
+                for (label, value) in source_facts(
+                    &expected.sender,
+                    None,
+                    args.data_dir.as_deref().filter(|_| is_direct),
+                ) {
                     text += &format!("{label}: {value}\n");
                 }
                 text + DRY_RUN
@@ -75,19 +87,22 @@ pub fn save(
     for error in &received.sender.errors {
         context.warn(&format!("warning: the member reports: {error}"));
     }
-    let mut facts = source_facts(&received.sender, received.member_name.as_deref());
-    if let Some(data_dir) = args.data_dir.as_ref().filter(|_| received.direct_copy) {
-        facts.push(("copied", escape(&format!("directly from {}", data_dir.display()))));
-    }
-    answer(&received, facts)
+    let copied_from = args.data_dir.as_deref().filter(|_| received.direct_copy);
+    answer(&received, source_facts(&received.sender, received.member_name.as_deref(), copied_from))
 }
 
 /// Describes the member that sends the snapshot, as labels with values.
-fn source_facts(sender: &Sender, name: Option<&str>) -> Vec<(&'static str, String)> {
+fn source_facts(
+    sender: &Sender,
+    name: Option<&str>,
+    copied_from: Option<&Path>,
+) -> Vec<(&'static str, String)> {
     let Sender { member_id, cluster_id, endpoint, etcd_version, .. } = sender;
     let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
     let member = escape(&format!("{member_id}{name} at {endpoint}, etcd {etcd_version}"));
-    vec![("member", member), ("cluster", cluster_id.to_string())]
+    let copied =
+        copied_from.map(|dir| ("copied", escape(&format!("directly from {}", dir.display()))));
+    [("member", member), ("cluster", cluster_id.to_string())].into_iter().chain(copied).collect()
 }
 
 /// The members that the user named.
@@ -123,9 +138,23 @@ impl<'c> Cluster<'c> {
         Ok(Self { context, settings, endpoints, data_dir })
     }
 
-    /// Returns the member that a save would ask first.
-    pub fn healthiest(&self) -> Result<Sender> {
-        Ok(self.run(self.choose(&[]))?.1)
+    /// Returns the member that a save would ask first, and whether it would copy the db directly. The
+    /// inner error says why it cannot.
+    pub fn predict(&self) -> Result<(Sender, Result<bool>)> {
+        self.run(async {
+            let (client, sender) = self.choose(&[]).await?;
+            let is_direct = self.data_dir.map_or(Ok(false), |dir| {
+                Ok(is_copied_directly(&OpenDb::open(dir)?, client.route.peer(), sender.db_bytes)?)
+            });
+            Ok((sender, is_direct))
+        })
+    }
+
+    fn warn_of_stream(&self, reason: &anyhow::Error) {
+        let Some(data_dir) = self.data_dir.map(Path::display) else { return };
+        self.context.warn(&format!(
+            "warning: the db in {data_dir} is not copied directly, so the member sends the whole snapshot: {reason:#}"
+        ));
     }
 
     /// Does `work` until the command timeout or Ctrl-C ends it.
@@ -235,23 +264,18 @@ impl<'c> Cluster<'c> {
 
     /// Passes the member's snapshot to `transfer`, from its db file if that is requested and safe.
     async fn fill(&self, transfer: &mut Transfer<'_>, client: &mut Client) -> Result<()> {
-        let warn = |data_dir: &Path, reason: anyhow::Error| {
-            self.context.warn(&format!(
-                "warning: the db in {} is not copied directly, so the member sends the whole snapshot: {reason:#}",
-                data_dir.display()
-            ));
-        };
-        let open = |dir| Some((dir, OpenDb::open(dir).map_err(|it| warn(dir, it.into())).ok()?));
+        let open = |dir| OpenDb::open(dir).map_err(|it| self.warn_of_stream(&it.into())).ok();
         let mut unexamined_db = self.data_dir.and_then(open);
 
         let mut stream = client.request_snapshot().await?;
         while let Some(part) = stream.next().await? {
             transfer.push(&part)?;
-            let Some((data_dir, db)) = unexamined_db.take_if(|_| transfer.has_meta_pages()) else {
+            let Some(db) = unexamined_db.take_if(|_| transfer.has_meta_pages()) else {
                 continue;
             };
             let copy = transfer.begin_direct_copy(&db, client.route.peer());
-            let Ok(Some(mut copy)) = copy.map_err(|reason| warn(data_dir, reason.into())) else {
+            let Ok(Some(mut copy)) = copy.map_err(|reason| self.warn_of_stream(&reason.into()))
+            else {
                 continue;
             };
 

@@ -199,7 +199,10 @@ fn fallbacks(dir: &Path) -> Result<()> {
     let member = Member::start(spec("data")?)?;
     let url = &member.client_url;
     let falls_back = |url: &str, data_dir: &str, reason: &str| {
-        let save = format!("etcdsnap save --endpoints {url} --data-dir {data_dir} a.db -w json");
+        let flags = format!("--endpoints {url} --data-dir {data_dir}");
+        desk.expect(&format!("etcdsnap save {flags} a.db --dry-run"), 0, &[FALLBACK, reason])?;
+        desk.expect(&format!("etcdsnap bench {flags}"), 2, &["cannot be copied directly", reason])?;
+        let save = format!("etcdsnap save {flags} a.db -w json");
         let saved: Value = serde_json::from_str(&desk.expect(&save, 0, &[FALLBACK, reason])?)?;
         ensure!(saved["directCopy"] == false, "{saved}");
         require_hash_of(&member, &saved, &desk)
@@ -212,6 +215,10 @@ fn fallbacks(dir: &Path) -> Result<()> {
     // The same seed gives both members dbs of the same size.
     let _other = filled(spec("other")?, &mut Rng::with_seed(1))?;
     rewrite(&member.gateway(), KEYS, &mut Rng::with_seed(1))?;
+    let flags = format!("--endpoints {url} --data-dir data");
+    desk.expect(&format!("etcdsnap save {flags} a.db --dry-run"), 0, &["directly from data"])?;
+    let job = &desk.json(&format!("bench {flags} --rounds 1"))?["files"][0]["jobs"][0];
+    ensure!(job["name"] == "save-direct" && job["etcdCpuSeconds"].is_number(), "{job}");
     falls_back(url, "other", "a proxy or another member")?;
     falls_back(&proxy::start(url, |_| true)?, "data", "a proxy or another member")?;
     falls_back(url, "missing", "No such file")?;

@@ -17,6 +17,21 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow: runs in the gate"]
+fn levels_of_compression_are_compared_by_size() {
+    let dir = unpack("kube-36");
+    let (code, printed, said) = bench_in(dir.path(), "snapshot.db --compress=1,19 -w json");
+    assert_eq!(code, Some(0), "{said}");
+    let answer: Value = serde_json::from_str(&printed).unwrap();
+    let [fast, small] = answer["files"][0]["jobs"].as_array().unwrap().as_array().unwrap();
+    assert_eq!([&fast["level"], &small["level"]], [1, 19]);
+    assert!(small["savedBytes"].as_u64().unwrap() < fast["savedBytes"].as_u64().unwrap());
+
+    let (code, _, said) = bench_in(dir.path(), "snapshot.db --compress=1,19 --job save");
+    assert!(code == Some(2) && said.contains("one level"), "{said}");
+}
+
+#[test]
 #[ignore = "slow: runs in the extended checks"]
 fn bench_measures_a_synthetic_file() {
     let dir = tempfile::tempdir().unwrap();

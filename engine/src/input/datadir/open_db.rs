@@ -41,7 +41,9 @@ pub enum NotTheSender {
     #[error("no process that is visible from here has locked it")]
     Unlocked,
     /// The open files of the process cannot be listed.
-    #[error("this user may not list the open files of process {0}, which has locked it")]
+    #[error(
+        "the open files of process {0}, which has locked it, can only be listed by root, or with the user and the group of that process"
+    )]
     Hidden(i32),
     /// The connection leads to a proxy or to another member.
     #[error("process {0} has locked it, but the connection leads to a proxy or another member")]

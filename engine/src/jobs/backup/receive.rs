@@ -9,7 +9,7 @@ use std::{io::Write as _, path::Path};
 
 use serde::Serialize;
 
-pub use self::direct_copy::{DIRECT_COPY_WINDOW_BYTES, DirectCopy};
+pub use self::direct_copy::{DIRECT_COPY_WINDOW_BYTES, DirectCopy, is_copied_directly};
 pub use super::agreement::{Disagreement, Reading};
 use super::{
     convert::copy_bytes,

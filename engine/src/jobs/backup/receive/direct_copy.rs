@@ -26,6 +26,22 @@ const MIN_DB_BYTES: u64 = 4 * PROOF_BYTES;
 /// The size of a step of the copy.
 const STEP_BYTES: u64 = 8 << 20;
 
+/// Returns whether `db` is copied directly if `peer` has this many bytes to send. Before the stream
+/// has begun, that is only a prediction.
+///
+/// # Errors
+/// If the db is large enough, but it is not certain that `peer` sends it.
+pub fn is_copied_directly(
+    db: &OpenDb,
+    peer: Option<Peer>,
+    bytes: u64,
+) -> Result<bool, NotTheSender> {
+    if bytes < MIN_DB_BYTES {
+        return Ok(false);
+    }
+    db.require_sent_by(peer).map(|()| true)
+}
+
 impl<'t> Transfer<'t> {
     /// Whether enough of the stream has arrived for [`Self::begin_direct_copy`].
     pub fn has_meta_pages(&self) -> bool {
@@ -46,11 +62,11 @@ impl<'t> Transfer<'t> {
         // The verification describes a snapshot whose meta pages are invalid.
         let Ok(metas) = meta::choose(Raw::new(&self.head)) else { return Ok(None) };
         let db_bytes = metas.active.size_bytes();
-        if db_bytes.saturating_sub(self.bytes) < MIN_DB_BYTES {
+        let remaining_bytes = db_bytes.saturating_sub(self.bytes);
+        if !is_copied_directly(db, peer, remaining_bytes)? {
             return Ok(None);
         }
 
-        db.require_sent_by(peer)?;
         self.hasher.add(&mem::take(&mut self.tail));
         let buffers = Default::default();
         Ok(Some(DirectCopy { transfer: self, db, db_bytes, buffers, proof_bytes: 0 }))
