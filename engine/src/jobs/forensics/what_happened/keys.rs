@@ -35,13 +35,28 @@ pub enum Keys {
 }
 
 /// What the key of a Kubernetes object says about it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Eq, Hash)]
+#[expect(clippy::derived_hash_with_manual_eq, reason = "`eq` has the result of a derived one")]
 pub(super) struct ObjectName<'a> {
     pub group: &'a str,
     pub resource: &'a str,
     /// Empty for a cluster-scoped object, except that a Namespace has its own name here.
     pub namespace: &'a str,
     pub name: &'a str,
+}
+
+impl PartialEq for ObjectName<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        is_same(self.namespace, other.namespace)
+            && is_same(self.resource, other.resource)
+            && is_same(self.group, other.group)
+            && is_same(self.name, other.name)
+    }
+}
+
+/// An empty literal points to no memory, on which `memcmp` with AVX-512 is very slow.
+fn is_same(one: &str, other: &str) -> bool {
+    if one.is_empty() { other.is_empty() } else { one == other }
 }
 
 impl ObjectName<'_> {
@@ -76,7 +91,7 @@ impl ObjectName<'_> {
     fn has_resource(&self, full: &str) -> bool {
         let rest = full.strip_prefix(self.resource);
         rest.and_then(|rest| rest.strip_prefix('.').or(rest.is_empty().then_some("")))
-            == Some(self.group)
+            .is_some_and(|group| is_same(group, self.group))
     }
 
     pub fn own_namespace(&self) -> Option<String> {

@@ -33,7 +33,11 @@ pub(super) fn keys_differing_from_wal(
                 let revision = key.revision.main;
                 last.take_if(|(known, _)| *known != revision);
                 let (_, request) = last.get_or_insert_with(|| (revision, request_of(revision)));
-                let mut writes = request.iter().flat_map(|request| &request.writes);
+                // A large transaction usually has the write at the place of its sub revision.
+                let writes = request.as_ref().map_or(&[][..], |request| &request.writes);
+                let place = usize::try_from(key.revision.sub).unwrap_or_default();
+                let (earlier, later) = writes.split_at(place.min(writes.len()));
+                let mut writes = later.iter().chain(earlier);
                 let is_written = writes.any(|write| match write.kind {
                     WriteKind::Put => {
                         !key.tombstone && (write.key, write.value) == (kv.key, Some(kv.value))
