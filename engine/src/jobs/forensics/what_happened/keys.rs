@@ -36,7 +36,6 @@ pub enum Keys {
 
 /// What the key of a Kubernetes object says about it.
 #[derive(Clone, Copy, Debug, Eq, Hash)]
-#[expect(clippy::derived_hash_with_manual_eq, reason = "`eq` has the result of a derived one")]
 pub(super) struct ObjectName<'a> {
     pub group: &'a str,
     pub resource: &'a str,
