@@ -5,7 +5,7 @@
 
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
@@ -270,15 +270,17 @@ fn received_snapshot(dir: &Path) -> Result<()> {
         let follower = members.iter().find(|it| !is_leader(it)).context("no follower")?;
         let applied = || anyhow::Ok(follower.log()?.matches("\"applied snapshot\"").count());
         let (before, save) = (applied()?, SuspendedSave::start(&desk, follower, "a.db")?);
-        // The leader sends a snapshot once the follower has missed more than its connection holds.
-        for _ in 0..10 {
-            follower.signal(Signal::STOP)?;
-            rewrite(&leader.gateway(), KEYS, &mut rng)?;
-            follower.signal(Signal::CONT)?;
-            follower.gateway().call("kv/range", &json!({"key": key(b"none")}))?;
-            if applied()? > before {
-                break;
-            }
+        // The leader keeps up to 512 messages in flight, and sends a snapshot for what follows them.
+        let gateway = leader.gateway();
+        follower.signal(Signal::STOP)?;
+        rewrite(&gateway, KEYS, &mut rng)?;
+        for _ in 0..700 {
+            gateway.call("kv/put", &json!({"key": key(b"small")}))?;
+        }
+        follower.signal(Signal::CONT)?;
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while applied()? == before && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(50));
         }
         let (saved, _) = save.resume()?;
         ensure!(applied()? > before, "round {round}: the follower received no snapshot");
