@@ -66,22 +66,20 @@ impl Save {
     /// set on a node whose member has crashed.
     ///
     /// # Errors
-    /// If both PATH and `--data-dir` are given.
+    /// If PATH is given together with `--data-dir` or `--live`.
     pub fn source(&self, connection: Option<&Connection>) -> anyhow::Result<Option<&Path>> {
         let has_flags = connection.is_some_and(|it| !it.given.is_empty() && it.has_endpoint());
         match (&self.data_dir, &self.second) {
             (Some(_), None) if self.live || self.any || has_flags => Ok(None),
             (Some(data_dir), None) => Ok(Some(data_dir)),
+            // These errors omit PATH, because it may be a password that was meant for --user.
             (None, Some(_)) if self.live => Err(anyhow::anyhow!(
-                "to copy the db of a running member directly, pass --data-dir {}",
-                self.first.display()
+                "--live takes no input path. To copy the db of a running member directly, pass its data dir with --data-dir"
             )),
             (None, Some(_)) => Ok(Some(&self.first)),
-            (Some(data_dir), Some(_)) => Err(anyhow::anyhow!(
-                "pass either --data-dir {} or {}, not both",
-                data_dir.display(),
-                self.first.display()
-            )),
+            (Some(_), Some(_)) => {
+                Err(anyhow::anyhow!("pass either --data-dir or an input path, not both"))
+            }
             (None, None) => Ok(None),
         }
     }

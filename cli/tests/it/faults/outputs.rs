@@ -559,6 +559,14 @@ fn save_takes_two_paths_and_prints_a_summary() {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         refused(&words, &[], why);
     }
+    // The word after the user may be a password.
+    for flag in ["--live", "--data-dir=a"] {
+        let ran =
+            etcdsnap(&["save", flag, "--endpoints=127.0.0.1:1", "--user=root", "sesame", "b"]);
+        let said = String::from_utf8_lossy(&ran.stderr);
+        assert!(said.contains("--data-dir") && !said.contains("sesame"), "{said}");
+        assert_eq!(ran.status.code(), Some(2));
+    }
 }
 
 #[test]
