@@ -36,7 +36,8 @@ pub fn cache_bytes() -> Option<u64> {
     lowest_limit(&|path| fs::read_to_string(path).ok(), false)
 }
 
-/// Like `cache_bytes`, less what the control groups use and cannot give back.
+/// Returns the available memory of the machine, or what a control group of this process has left if
+/// that is less. Memory that the group can give back counts as free.
 pub fn free_memory() -> Option<u64> {
     lowest_limit(&|path| fs::read_to_string(path).ok(), true)
 }

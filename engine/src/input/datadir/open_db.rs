@@ -42,7 +42,7 @@ pub enum NotTheSender {
     Unlocked,
     /// The open files of the process cannot be listed.
     #[error(
-        "the open files of process {0}, which has locked it, can only be listed by root, or with the user and the group of that process"
+        "process {0} has locked it, but cannot be inspected: run the command as root, or with the user and the group of that process"
     )]
     Hidden(i32),
     /// The connection leads to a proxy or to another member.

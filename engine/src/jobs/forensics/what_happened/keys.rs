@@ -53,7 +53,8 @@ impl PartialEq for ObjectName<'_> {
     }
 }
 
-/// An empty literal points to no memory, on which `memcmp` with AVX-512 is very slow.
+/// Avoids `memcmp` for an empty string. An empty literal points to unmapped memory, which makes
+/// glibc's version for AVX-512 about 90 times slower.
 fn is_same(one: &str, other: &str) -> bool {
     if one.is_empty() { other.is_empty() } else { one == other }
 }

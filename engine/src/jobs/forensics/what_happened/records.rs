@@ -33,7 +33,7 @@ pub(super) fn keys_differing_from_wal(
                 let revision = key.revision.main;
                 last.take_if(|(known, _)| *known != revision);
                 let (_, request) = last.get_or_insert_with(|| (revision, request_of(revision)));
-                // A large transaction usually has the write at the place of its sub revision.
+                // The sub revision is usually the index of the write, so the search starts there.
                 let writes = request.as_ref().map_or(&[][..], |request| &request.writes);
                 let place = usize::try_from(key.revision.sub).unwrap_or_default();
                 let (earlier, later) = writes.split_at(place.min(writes.len()));
