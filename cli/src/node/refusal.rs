@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use etcdsnap_engine::internal::edited;
+use etcdsnap_engine::internal::{edited, node::Voter};
 use serde::{Deserialize, Serialize};
 
 use super::{Host, Observation, files, observation::Alternative, plan::RESCUED_SNAPSHOT};
@@ -26,6 +26,9 @@ pub struct LastRefusal {
     /// The commands among which only the user can choose.
     #[serde(default)]
     pub choices: Vec<Alternative>,
+    /// The other voters of this node's cluster, which only the refused input has revealed.
+    #[serde(default)]
+    pub other_voters: Vec<Voter>,
     /// When the command was refused, in Unix seconds.
     pub time: i64,
     /// A summary of the node's data and the inputs. The refusal holds only while it stays the same.
@@ -33,28 +36,15 @@ pub struct LastRefusal {
 }
 
 impl LastRefusal {
-    /// Records that the request of `host` was refused, unless it is a dry run.
-    pub fn store(
-        host: &Host<'_>,
-        observation: &Observation,
-        message: String,
-        next: Option<String>,
-        choices: Vec<Alternative>,
-    ) {
+    /// Records this as the refusal of the request of `host`, unless that is a dry run.
+    pub fn store(self, host: &Host<'_>, observation: &Observation) {
         if host.request.is_dry_run {
             return;
         }
 
-        let words = host.request.command_line.identity();
-        let situation = describe_situation(observation, &words);
-        let refusal = Self {
-            command_words: words,
-            message,
-            suggested_command: next,
-            choices,
-            time: observation.now,
-            situation,
-        };
+        let command_words = host.request.command_line.identity();
+        let situation = describe_situation(observation, &command_words);
+        let refusal = Self { command_words, time: observation.now, situation, ..self };
 
         // A failed write is ignored, because `doctor` then only repeats its advice.
         let text = serde_json::json!(refusal).to_string();

@@ -10,6 +10,19 @@
       ansible.builtin.set_fact:
         node: "{{ node | combine({'oldDirs': []}) }}"
 
+# The recovery reads the old dir in place of the data dir, and would only refuse once every node is stopped.
+- name: Require consent to give up what the first node has accepted since it lost its data
+  ansible.builtin.fail:
+    msg: >-
+      etcd has bootstrapped a new cluster on {{ first }}, and clients have written to it. Its keys include: {{ node.keysSinceBootstrap | join(' ') }}.
+      A recovery of the old cluster gives up those writes. No node was stopped.
+      Save a snapshot there with `etcdsnap save` if you need them, and set etcd_accept_loss=true.
+  when:
+    - inventory_hostname == first and not loss_flags
+    - node.oldDirs and node.keysSinceBootstrap is not none
+    # If the others have quorum, they are only started.
+    - 2 * states | selectattr('hasData') | rejectattr('oldDirs') | list | length <= (nodes + absent) | length
+
 - name: Check that a recovery is possible, while etcd still runs
   when: states | selectattr('etcdRuns') | list | length > 0 and (may_differ or etcdsnap_backups | length > 0)
   vars:

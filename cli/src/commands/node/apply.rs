@@ -26,7 +26,7 @@ use crate::{
         observe,
         plan::{
             self,
-            staged::{self, DataLoss, LossAssessment},
+            staged::{self, DataLoss, LossAssessment, NewDataFacts},
         },
     },
     output,
@@ -157,10 +157,7 @@ impl ApplyCommand<'_> {
         }
 
         let next = self.stage(observation, reads_own_data, None)?;
-        let assessment = next
-            .as_ref()
-            .map(|it| staged::assess_losses(observation, request, &it.facts))
-            .transpose()?;
+        let assessment = next.as_ref().map(|it| self.assess(observation, &it.facts)).transpose()?;
         let Some((next, assessment)) = next.zip(assessment).filter(|(next, _)| !next.is_partial)
         else {
             self.console.say(
@@ -198,18 +195,30 @@ impl ApplyCommand<'_> {
             .warnings
             .extend(next.warnings.iter().chain(&assessment.warnings).cloned());
         assessment.require_accepted(observation, request).inspect_err(|refusal| {
-            let command = refusal.next_step.as_ref().and_then(plan::NextStep::command);
-            LastRefusal::store(
-                self.host,
-                observation,
-                refusal.message.clone(),
-                command,
-                Vec::new(),
-            );
+            let message = refusal.message.clone();
+            let suggested_command = refusal.next_step.as_ref().and_then(plan::NextStep::command);
+            LastRefusal { message, suggested_command, ..LastRefusal::default() }
+                .store(self.host, observation);
             self.executor.plan.warnings.iter().for_each(|it| self.console.say("warning: ", it))
         })?;
         self.record_in_plan(next, assessment);
         Ok(())
+    }
+
+    /// Finds the losses of the new data. If other voters of its inputs may have newer data than
+    /// this empty node, `doctor` is told of them, because nothing on the node names them.
+    fn assess(&self, observation: &Observation, facts: &NewDataFacts) -> Result<LossAssessment> {
+        let assessment = staged::assess_losses(observation, &self.host.request, facts);
+        if let Err(refusal) = &assessment
+            && observation.has_no_data_anywhere()
+        {
+            // The backup of another cluster must not lead to advice about that cluster's nodes.
+            let other_voters =
+                if facts.lists_this_node { facts.other_voters.clone() } else { Vec::new() };
+            LastRefusal { message: refusal.message.clone(), other_voters, ..LastRefusal::default() }
+                .store(self.host, observation);
+        }
+        Ok(assessment?)
     }
 
     /// Writes the new data, and compares it with the node's old dirs. `rescued_db` is a further
@@ -253,7 +262,8 @@ impl ApplyCommand<'_> {
 
         self.console.show_choices(&choices);
         let Some(command) = next else { return anyhow::Error::msg(message) };
-        LastRefusal::store(host, observation, format!("{message}: `{command}`"), None, choices);
+        LastRefusal { message: format!("{message}: `{command}`"), choices, ..LastRefusal::default() }
+            .store(host, observation);
         Next { message, command }.into()
     }
 

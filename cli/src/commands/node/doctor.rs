@@ -330,6 +330,7 @@ impl Report<'_> {
             "hasData": observation.data.has_db || observation.data.has_log,
             "etcdRuns": !observation.local_etcd.is_port_closed(),
             "servesUnsavedDb": observation.serves_unsaved_db(),
+            "keysSinceBootstrap": observation.bootstrap_with_client_writes().map(|it| &it.keys),
             "hasLeader": observation.local_etcd.status_if_serving().is_some(),
             "clusterId": observation.cluster(),
             "revision": observation.revision(),

@@ -23,7 +23,7 @@ use crate::{
     commands::{doctor::CliWords, recover, restore},
     node::{
         Host,
-        observation::name_of,
+        observation::have_common_url,
         plan::staged::{DataLoss, LossKind, NewDataFacts},
         retry,
     },
@@ -98,8 +98,9 @@ impl<'a> Source<'a> {
         // machine can have.
         let mut voters = staged.voters.clone();
         voters.retain(|voter| voter.peer_urls != ["http://localhost:2380"]);
-        facts.other_voters =
-            host.node.others(voters, host.data()?.member).iter().map(name_of).collect();
+        facts.lists_this_node =
+            voters.iter().any(|voter| have_common_url(&voter.peer_urls, &host.node.peer_urls));
+        facts.other_voters = host.node.others(voters, host.data()?.member);
         facts.has_kubernetes = staged.landmarks.counts.contains_key("namespaces");
         facts.current_data_has_kubernetes =
             staged.going_back.iter().any(|it| it.vanishing.counts.contains_key("namespaces"));

@@ -48,6 +48,9 @@ impl NodeAdviser<'_> {
         if let Some(refusal) = &self.node.last_refusal
             && refusal.is_of(&command)
         {
+            if !refusal.other_voters.is_empty() {
+                return self.advise_on_voters_of_backup(&refusal.other_voters);
+            }
             if !refusal.choices.is_empty() {
                 let cause = format!("the inputs of `{command}` contradict each other");
                 let task =

@@ -145,7 +145,7 @@ pub(super) fn require_others_stopped_flag(
     }
 
     let names = join_with_commas(other_voters);
-    let message = if node.has_lost_data() && node.relevant_old_dirs().next().is_none() {
+    let message = if node.has_no_data_anywhere() {
         format!(
             "{listed_by} lists other voting members ({names}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
         )

@@ -74,7 +74,7 @@ impl Observation {
     }
 
     /// Returns the fresh bootstrap, if clients have written to that cluster since.
-    pub(in crate::node) fn bootstrap_with_client_writes(&self) -> Option<&Founding> {
+    pub fn bootstrap_with_client_writes(&self) -> Option<&Founding> {
         self.fresh_bootstrap.as_ref().filter(|bootstrap| bootstrap.is_used)
     }
 
@@ -168,6 +168,11 @@ impl Observation {
     /// Returns whether the node has no data, or only that of an accidental bootstrap.
     pub fn has_lost_data(&self) -> bool {
         self.has_no_data() || self.was_bootstrapped_by_accident()
+    }
+
+    /// Returns whether the node has lost its data, and has no old dir either.
+    pub fn has_no_data_anywhere(&self) -> bool {
+        self.has_lost_data() && self.relevant_old_dirs().next().is_none()
     }
 
     /// Returns whether this voter has only bootstrapped. It may have lost writes that it had

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use etcdsnap_engine::internal::shell;
+use etcdsnap_engine::internal::{node::Voter, shell};
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
@@ -13,7 +13,7 @@ use super::{
     rejoin::require_no_failed_query,
     types::NextStep,
 };
-use crate::node::observation::{FaultKind, Peer, PeerDiscovery, RejectedSetting, host_of};
+use crate::node::observation::{FaultKind, Peer, PeerDiscovery, RejectedSetting, host_of, name_of};
 
 /// Where the Debian package has the playbook.
 pub const PLAYBOOK_PATH: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml";
@@ -214,6 +214,18 @@ impl NodeAdviser<'_> {
         NodeAdvice::new(NodeState::NoQuorum, cause, step)
     }
 
+    /// Advises a node without data whose backup lists `other_voters`. They may have newer data or
+    /// none at all, and the playbook handles both.
+    pub fn advise_on_voters_of_backup(&self, other_voters: &[Voter]) -> NodeAdvice {
+        let names = Vec::from_iter(other_voters.iter().map(name_of));
+        let cause = format!(
+            "this node has lost its data, and the backup lists other voting members ({}), which may have newer data",
+            join_with_commas(&names)
+        );
+        let urls = other_voters.iter().filter_map(|voter| voter.peer_urls.first());
+        NodeAdvice::new(NodeState::NoData, cause, NextStep::Playbook(self.playbook_for_urls(urls)))
+    }
+
     /// Advises repairing the network or the settings, because a recovered cluster would fail in the
     /// same way.
     fn advise_on_network_fault(&self, fault: &NetworkFault, local_cause: &str) -> NodeAdvice {
@@ -254,12 +266,13 @@ impl NodeAdviser<'_> {
     }
 
     /// Builds the `ansible-playbook` command that recovers this node together with `peers`.
-    fn build_playbook_command<'p>(&self, peers: impl IntoIterator<Item = &'p Peer>) -> String {
-        let local_url = self.node.settings.peer_urls.first().map(String::as_str);
-        let other_urls = Vec::from_iter(peers.into_iter().map(|peer| peer.client_url.as_str()));
+    fn build_playbook_command<'p>(&'p self, peers: impl IntoIterator<Item = &'p Peer>) -> String {
+        self.playbook_for_urls(peers.into_iter().map(|peer| &peer.client_url))
+    }
 
+    fn playbook_for_urls<'u>(&'u self, other_urls: impl Iterator<Item = &'u String>) -> String {
         let mut inventory_entries = BTreeSet::new();
-        for url in other_urls.into_iter().chain(local_url) {
+        for url in other_urls.chain(self.node.settings.peer_urls.first()) {
             let host = host_of(url).unwrap_or(url).trim_matches(['[', ']']);
             inventory_entries.insert(format!("{host},"));
         }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::{internal::node::Relation, jobs::doctor::Line};
+use etcdsnap_engine::{internal::node::{Relation, Voter}, jobs::doctor::Line};
 
 use super::{
     apply::require_others_stopped_flag,
@@ -10,7 +10,7 @@ use super::{
     only_copy::save_step,
     types::{PlanRefusal, RefusalKind},
 };
-use crate::node::{IgnoredDir, NodeRequest, Observation, Verb, observation::DirComparison};
+use crate::node::{IgnoredDir, NodeRequest, Observation, Verb, observation::{DirComparison, name_of}};
 
 pub const KEY_FILE_MISMATCH: &str = "this node's CA or key files do not match the data being restored, so nothing was changed. Restore the matching files (with `restore --node-files`, if a backup includes them), or add --accept-loss";
 
@@ -19,8 +19,10 @@ pub const KEY_FILE_MISMATCH: &str = "this node's CA or key files do not match th
 pub struct NewDataFacts {
     /// The newest revision of its inputs.
     pub revision: i64,
-    /// The names of the other voters that an input lists.
-    pub other_voters: Vec<String>,
+    /// The other voters that an input lists.
+    pub other_voters: Vec<Voter>,
+    /// Whether an input lists a voter at one of this node's peer URLs.
+    pub lists_this_node: bool,
     pub has_kubernetes: bool,
     /// Whether the current data has a Kubernetes cluster, whose API servers may run elsewhere.
     pub current_data_has_kubernetes: bool,
@@ -145,7 +147,8 @@ pub fn require_input_voters_stopped(
     request: &NodeRequest,
     new_data: &NewDataFacts,
 ) -> Result<(), PlanRefusal> {
-    require_others_stopped_flag(&new_data.other_voters, "an input", node, request)
+    let names = Vec::from_iter(new_data.other_voters.iter().map(name_of));
+    require_others_stopped_flag(&names, "an input", node, request)
 }
 
 fn find_kubernetes_loss(node: &Observation, new_data: &NewDataFacts) -> Option<DataLoss> {

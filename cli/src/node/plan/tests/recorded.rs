@@ -1,7 +1,7 @@
 //! One row for each situation. A row names a file in `testdata/observations`, and may change fields
 //! as `/POINTER=JSON`.
 
-use etcdsnap_engine::{internal::node::Action, jobs::doctor::Line};
+use etcdsnap_engine::{internal::node::{Action, Voter}, jobs::doctor::Line};
 use serde_json::Value;
 
 use super::parse_request;
@@ -266,13 +266,18 @@ fn a_request_gets_its_actions_or_its_refusal() {
     });
 }
 
+fn other_voter() -> Voter {
+    let voter = r#"{"name": "other", "peerUrls": ["https://10.0.0.19:2380"], "clientUrls": []}"#;
+    serde_json::from_str(voter).unwrap()
+}
+
 fn fake_facts_for_input_of(command: &str) -> NewDataFacts {
     let mut facts =
         NewDataFacts { has_kubernetes: true, release: Some(Line::V3_4), ..NewDataFacts::default() };
 
     if command.contains("/app") {
         facts.has_kubernetes = false;
-        facts.other_voters.push("other".to_owned());
+        facts.other_voters.push(other_voter());
     }
     if command.contains("/v2") {
         facts.v2_content = Some("1 key".to_owned());
@@ -416,6 +421,18 @@ fn doctor_does_not_repeat_a_command_that_was_refused() {
     assert!(matches!(step_after_refusal_of("restore /b --apply"), NextStep::Manual(_)));
     assert!(matches!(step_after_refusal_of("recover /b --apply"), NextStep::Run(_)));
     assert!(matches!(step_after_refusal_of("restore /b --apply --rev=5"), NextStep::Run(_)));
+}
+
+#[test]
+fn an_empty_node_is_sent_to_the_voters_of_its_backup() {
+    let mut node = load_observation("red-hat-unit");
+    let command_words = ["restore", "/b", "--apply"].map(str::to_owned).into();
+    let other_voters = vec![other_voter()];
+    node.last_refusal = Some(LastRefusal { command_words, other_voters, ..LastRefusal::default() });
+
+    let step = advise(&node, &parse_request("doctor")).step;
+
+    assert!(matches!(&step, NextStep::Playbook(line) if line.contains("10.0.0.19,")), "{step:?}");
 }
 
 #[test]
