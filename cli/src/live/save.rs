@@ -54,11 +54,11 @@ pub fn save(
     let cluster = Cluster::new(context, connection, args.any, args.data_dir.as_deref())?;
     if options.dry_run {
         let (sender, direct_copy) = cluster.predict()?;
-        let expected = receiver.expect(sender)?;
         let is_direct = direct_copy.unwrap_or_else(|reason| {
             cluster.warn_of_stream(&reason);
             false
         });
+        let expected = receiver.expect(sender, is_direct)?;
         context.warn_if_file_replaced(&expected.output);
         if let Some(root) = &options.node_files {
             let files = NodeFiles::collect(root)?;

@@ -3,6 +3,7 @@
 //! Guards against pages from another state or another file under a correct checksum. etcd is the judge: a server that
 //! starts from the snapshot must have the member's HashKV.
 
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -25,6 +26,7 @@ use crate::support::{
     suite::{Suite, is_long},
     workdir::Desk,
 };
+use crate::undo::eventually;
 
 /// With values of 200 to 400 KB, these keys fill a db that is large enough for a direct copy.
 const KEYS: usize = 100;
@@ -217,10 +219,15 @@ fn fallbacks(dir: &Path) -> Result<()> {
     rewrite(&member.gateway(), KEYS, &mut Rng::with_seed(1))?;
     let flags = format!("--endpoints {url} --data-dir data");
     desk.expect(&format!("etcdsnap save {flags} a.db --dry-run"), 0, &["directly from data"])?;
+    ensure!(desk.json(&format!("save {flags} a.db --dry-run"))?["directCopy"] == true);
     let job = &desk.json(&format!("bench {flags} --rounds 1"))?["files"][0]["jobs"][0];
     ensure!(job["name"] == "save-direct" && job["etcdCpuSeconds"].is_number(), "{job}");
     falls_back(url, "other", "a proxy or another member")?;
     falls_back(&proxy::start(url, |_| true)?, "data", "a proxy or another member")?;
+    // This one has its own, larger window, so it reads ahead.
+    let grpc_proxy = member.start_grpc_proxy()?;
+    eventually(|| Ok(TcpStream::connect(grpc_proxy.client_url.trim_prefix("http://"))?))?;
+    falls_back(&grpc_proxy.client_url, "data", "a proxy or another member")?;
     falls_back(url, "missing", "No such file")?;
 
     desk.ok("cp -r data older")?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::{
@@ -50,20 +50,8 @@ fn learners(dir: &Path) -> Result<()> {
 
 fn proxy(dir: &Path) -> Result<()> {
     let member = start(dir, &[])?;
-    let url = free_url()?;
-    let address = url.strip_prefix("http://").context("a scheme")?;
-    let arguments = [
-        "grpc-proxy".to_owned(),
-        "start".to_owned(),
-        format!("--endpoints={}", member.client_url),
-        format!("--listen-addr={address}"),
-        format!("--advertise-client-url={address}"),
-    ];
-    let _proxy = Member::spawn_exactly(
-        Spec::single(Line::V36, &dir.join("proxy"), &url),
-        url.clone(),
-        &arguments,
-    )?;
+    let proxy = member.start_grpc_proxy()?;
+    let url = &proxy.client_url;
 
     let text =
         eventually(|| Desk::new(dir).ok(&format!("etcdsnap save --endpoints {url} b.db 2>&1")))?;

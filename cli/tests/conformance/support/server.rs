@@ -197,6 +197,21 @@ impl Member {
         Ok(member)
     }
 
+    /// Starts etcd's gRPC proxy for this member. It may not listen yet.
+    pub fn start_grpc_proxy(&self) -> Result<Self> {
+        let url = free_url()?;
+        let address = url.trim_prefix("http://");
+        let arguments = [
+            "grpc-proxy".to_owned(),
+            "start".to_owned(),
+            format!("--endpoints={}", self.client_url),
+            format!("--listen-addr={address}"),
+            format!("--advertise-client-url={address}"),
+        ];
+        let spec = Spec::single(self.spec.line, &self.spec.data_dir.with_file_name("proxy"), &url);
+        Self::spawn_exactly(spec, url, &arguments)
+    }
+
     pub fn gateway(&self) -> Gateway {
         Gateway::new(&self.client_url)
     }

@@ -160,6 +160,9 @@ pub struct Expected {
     /// The member.
     #[serde(flatten)]
     pub sender: Sender,
+    /// Whether the db would be copied from the member's data dir.
+    #[serde(rename = "directCopy")]
+    pub direct_copy: bool,
 }
 
 /// Receives the snapshot of a running member into an output that was checked beforehand.
@@ -186,7 +189,7 @@ impl<'r> Receiver<'r> {
     ///
     /// # Errors
     /// If there is too little space.
-    pub fn expect(&self, sender: Sender) -> Result<Expected, Error> {
+    pub fn expect(&self, sender: Sender, direct_copy: bool) -> Result<Expected, Error> {
         let SaveJob { destination, output_filesystem, zstd_level, options, .. } = &self.0;
         let planned = destination.space_requirement(
             output_filesystem.as_ref(),
@@ -195,7 +198,7 @@ impl<'r> Receiver<'r> {
         if zstd_level.is_none() && !options.compact {
             planned.check()?;
         }
-        Ok(Expected { output: destination.output.clone(), planned, sender })
+        Ok(Expected { output: destination.output.clone(), planned, sender, direct_copy })
     }
 
     /// Begins an attempt. If it is dropped before it has finished, it leaves nothing behind.
@@ -203,7 +206,7 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space, or no file can be created.
     pub fn begin(&self, sender: Sender) -> Result<Transfer<'_>, Error> {
-        let (job, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
+        let (job, Expected { output, sender, .. }) = (&self.0, self.expect(sender, false)?);
         let is_plain = job.zstd_level.is_none() && !job.options.compact && !job.options.read_back;
         let file = match job.destination.file_target().filter(|_| is_plain) {
             Some(target) => ReceiveFile::Output(Stage::of(target)?, Vec::new()),
