@@ -30,13 +30,6 @@ const GROUPS: [Group; 9] = [
         ],
     ),
     (
-        "Undo a mistake",
-        &[
-            ("put-back", "Write lost keys back into a running etcd"),
-            ("archive", "Back up continuously, for point-in-time recovery"),
-        ],
-    ),
-    (
         "Back up",
         &[
             ("save", "Save a snapshot of a running, stopped or crashed member"),
@@ -48,6 +41,27 @@ const GROUPS: [Group; 9] = [
             ("compact", "Write a smaller copy of a snapshot or a db"),
             ("defrag", "Defragment the db of a stopped member in place"),
             ("snapshot", "Run save, status or restore as in etcdctl and etcdutl"),
+        ],
+    ),
+    (
+        "Forensics",
+        &[
+            ("what-happened", "List what stands out in the history (start here)"),
+            ("report", "Write an HTML report"),
+            ("history", "Show how a key changed"),
+            ("log", "List all changes in revision order"),
+            ("wal", "List the records in the write-ahead log"),
+            ("diff", "Compare two inputs or two revisions"),
+            ("carve", "Find deleted and overwritten records in unused space"),
+            ("redact", "Write a copy without values, for a bug report"),
+        ],
+    ),
+    ("Benchmarks", &[("bench", "Measure etcdsnap's speed against etcd's tools")]),
+    (
+        "Undo a mistake",
+        &[
+            ("put-back", "Write lost keys back into a running etcd"),
+            ("archive", "Back up continuously, for point-in-time recovery"),
         ],
     ),
     (
@@ -64,16 +78,6 @@ const GROUPS: [Group; 9] = [
         ],
     ),
     (
-        "Find out what changed",
-        &[
-            ("what-happened", "List what stands out in the history (start here)"),
-            ("history", "Show how a key changed"),
-            ("log", "List all changes in revision order"),
-            ("diff", "Compare two inputs or two revisions"),
-            ("carve", "Find deleted and overwritten records in unused space"),
-        ],
-    ),
-    (
         "Show the state of the cluster",
         &[
             ("members", "List the members"),
@@ -84,27 +88,18 @@ const GROUPS: [Group; 9] = [
         ],
     ),
     (
-        "Look inside the files",
+        "Inspect bbolt's pages (for experts)",
         &[
             ("check", "Check only the pages (`verify` checks everything)"),
             ("buckets", "List the buckets and their pages"),
             ("pages", "List every page, like `bbolt pages`"),
             ("page", "Show one page"),
-            ("wal", "List the records in the write-ahead log"),
-        ],
-    ),
-    (
-        "Share with others",
-        &[
-            ("report", "Write an HTML report"),
-            ("redact", "Write a copy without values, for a bug report"),
         ],
     ),
     (
         "About etcdsnap",
         &[
             ("demo", "Demonstrate recovery of a damaged member"),
-            ("bench", "Measure etcdsnap's speed against etcd's tools"),
             ("completion", "Print a shell completion script"),
             ("man", "Write the man pages"),
             ("version", "Print the version"),

@@ -13,10 +13,11 @@ use super::{
 };
 
 /// The headings and commands that `etcdsnap -h` shows. Their descriptions are those of `--help`.
-const MAIN_COMMANDS: [(&str, &[&str]); 3] = [
+const MAIN_COMMANDS: [(&str, &[&str]); 4] = [
     ("When etcd is down", &["doctor", "recover", "restore", "node"]),
     ("Back up and undo", &["save", "verify", "archive", "put-back"]),
-    ("Inspect and measure", &["info", "get", "history", "kube", "report", "bench"]),
+    ("Forensics", &["what-happened", "report", "get", "history", "kube"]),
+    ("Benchmarks", &["bench"]),
 ];
 
 /// The flags that `-h` shows, for the commands that have too many. The others show all flags that
