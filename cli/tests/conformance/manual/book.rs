@@ -121,7 +121,7 @@ fn examples(page: &str) -> Result<Vec<Example>> {
                 // `drop_in.rs` runs this block.
                 "bash" if page == OTHER_TOOLS => continue,
                 // A drill records the transcript.
-                "console" if page == "README.md" => continue,
+                "console" if page == "cli/docs/crashed-node.md" => continue,
                 // The engine's test `examples` runs this program.
                 "rust" if page == "README.md" => continue,
                 _ => bail!("{page}:{line}: no test runs this block"),
@@ -184,7 +184,7 @@ fn drilled() -> Result<()> {
             let start = body.split([':', '…']).next().unwrap_or_default().trim_end();
             let is_compared = drills.contains(&format!("shown {name} '{start}'"));
             ensure!(
-                language == "sh" || is_compared,
+                ["sh", "console"].contains(&language.as_str()) || is_compared,
                 "{page}:{line}: no drill compares this output"
             );
         }
