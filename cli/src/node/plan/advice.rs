@@ -5,8 +5,7 @@ use serde::Serialize;
 use super::types::NextStep;
 use crate::node::observation::{Alternative, Fault};
 
-/// The verdict on a node. No state may be added, because the playbook of 0.1.4 rejoins a node in
-/// any state that it does not list.
+/// The verdict on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeState {
@@ -65,7 +64,7 @@ impl NodeState {
         serde_json::json!(self).as_str().unwrap_or_default().to_owned()
     }
 
-    /// Returns the verdict for the text output. The JSON output keeps the released names.
+    /// Returns the verdict for the text output.
     pub fn title(self) -> String {
         if self == Self::NoQuorum { "NO-QUORUM".to_owned() } else { self.name().to_uppercase() }
     }

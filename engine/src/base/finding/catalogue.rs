@@ -1,8 +1,8 @@
 //! The catalogue of findings: for each kind its code, its consequence, what it means and what to
 //! do.
 //!
-//! New entries go last. [`Code::ALL`] is sorted by the words of the codes, which is also the order
-//! in which findings with the same severity and place are listed.
+//! The entries are sorted by the words of their codes, which is also the order in which findings
+//! with the same severity and place are listed.
 
 use super::{action::Action, area::Area, consequence::Consequence, severity::Severity};
 
@@ -39,7 +39,7 @@ macro_rules! catalogue {
         /// The kind of a finding: a stable word for scripts, such as `multiple-references`.
         ///
         /// Codes are ordered by that word. [`Code::entry`] explains a code.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Code {
             $($(#[doc = $summary])+ $code,)+
@@ -47,7 +47,7 @@ macro_rules! catalogue {
 
         impl Code {
             /// All codes, sorted by their words.
-            pub const ALL: &'static [Code] = &super::code::sorted([$(Code::$code,)+]);
+            pub const ALL: &'static [Code] = &[$(Code::$code,)+];
 
             /// Returns the stable word for scripts.
             pub const fn as_str(self) -> &'static str {
@@ -74,7 +74,6 @@ macro_rules! catalogue {
     };
 }
 
-// A new code goes last, so that the released ones keep their numbers.
 catalogue! {
     /// One of etcd's alarms is active.
     Alarm("alarm", Records, [Warning: Harmless],
@@ -84,14 +83,50 @@ catalogue! {
     AlreadyFreed("already-freed", Pages, [Damage: DamagedFile],
         "The freelist (the list of free pages in the db) contains the same page twice. No keys are lost yet, but etcd could use that page for two different writes and destroy data.",
         "Do not start etcd with this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
+    /// The times in a continuous archive may be wrong.
+    ArchiveClock("archive-clock", Snapshot, [Warning: Harmless],
+        "An archiver's clock jumped, two archivers had unsynchronised clocks, or an archiver restarted its run numbering. No entry is lost, but if you specify a time within the range shown in the finding, you may get older or newer data than you expect.",
+        "Specify a revision instead of a time. Synchronise the clocks on the archiver hosts before you start the archivers.", [History, Info]),
     /// A compressed file is truncated, or cannot be fully decompressed.
     ArchiveCut("archive-cut", Snapshot, [Damage: RecordsUnreadable + ValuesUnverified + LaterWritesMissing],
         "A copy or an upload was interrupted, or the compressed data was modified. All data after the point of damage is lost.",
         "Copy the file from its source again, or use another backup. If neither is possible, salvage the data that is still readable.", [Salvage]),
+    /// The backup was read from a tar or zip file.
+    ArchiveEntry("archive-entry", Snapshot, [Note: Harmless],
+        "etcdsnap reads one snapshot, db or data dir from the tar or zip file: either the only one present or the one that you selected. The other files are neither checked nor restored.",
+        "No action is needed. If you need certificates or configuration from the file, extract them with tar or unzip.", []),
+    /// A continuous archive is missing some entries, or their exact times.
+    ArchiveGap("archive-gap", Snapshot, [Warning: OtherPointInTime],
+        "The continuous archive has a gap because the archiver was not running, the archived member was lagging, or the cluster was restored. Entries that were still in the WAL when archiving resumed were archived with approximate timestamps. Any other entries from that period are missing.",
+        "Specify a revision, or a time that is outside the gap in the continuous archive. Set up an alert on archiver lag.", [Info, History]),
+    /// A continuous archive also contains an earlier, diverged timeline.
+    ArchiveHistory("archive-history", Snapshot, [Warning: WritesElsewhere, Note: Harmless],
+        "The cluster was restored, or it lost its data and started empty, so the continuous archive contains a timeline older than the one that was read. If this is reported as a warning, either etcdsnap did not compare the two timelines, or the older one contains keys that are missing or outdated in the newer one.",
+        "If the cluster was rolled back by mistake, read the earlier timeline. To do so, specify the directory shown in the finding, or a time before the rollback.", [Info, Diff]),
+    /// A file of a continuous archive is damaged or missing.
+    ArchiveLost("archive-lost", Snapshot, [Damage: WritesMissing, Warning: Harmless],
+        "If a WAL chunk is lost, you cannot restore to any point in time between that chunk and the next base snapshot. If a base snapshot is lost, no data is lost, as long as an earlier base snapshot and all WAL chunks after that snapshot are intact.",
+        "Copy the file from a replica of the backup storage, or restore to a point in time before the lost file.", [Verify]),
+    /// The HashKV of a continuous archive differs from that of its member.
+    ArchiveMismatch("archive-mismatch", Snapshot, [Damage: RecordsWrong],
+        "The keys rebuilt from the continuous archive did not match the member's keys. Either the member's db is corrupt, or etcd and etcdsnap applied an entry differently. The archiver then took a new base snapshot, so the data archived since then matches the member.",
+        "Compare the HashKV results of all members. To see which keys differ, compare the archived data from before and after the new base snapshot.", [Diff]),
+    /// One point in time of a continuous archive was read.
+    ArchiveMoment("archive-moment", Snapshot, [Note: Harmless],
+        "etcdsnap rebuilt the data by applying committed entries to a base snapshot, up to the selected point in time. The result includes leases and users.",
+        "Check that the last applied entry was written before the mistake that you want to undo.", [Info]),
+    /// The restore disabled authentication.
+    AuthDisabled("auth-disabled", Restore, [Warning: Harmless],
+        "Every client that can reach the new cluster can read and modify all data. The users, roles and passwords are still stored.",
+        "Before clients connect, set a new password for root and enable authentication again.", [ShowUsers]),
     /// Authentication is enabled in the restored data.
     AuthEnabled("auth-enabled", Restore, [Note: Harmless],
         "Clients of the restored cluster need the same user names and passwords as in the old cluster. No data is lost.",
         "Before clients connect, make sure that you know the password of a user who has the root role.", [ShowUsers]),
+    /// One backup in a directory was chosen as the input.
+    BackupChosen("backup-chosen", Snapshot, [Warning: Harmless, Note: Harmless],
+        "etcdsnap selected the intact backup that contains this cluster's most recent data. Any later backups were compared with the recovered data. Earlier backups were not read.",
+        "To use another backup, specify its path. If the finding lists damaged backups, check the job that creates them.", [Verify]),
     /// The WAL of this member is behind that of another member.
     Behind("behind", Cluster, [Note: Harmless],
         "This member is missing raft entries that were found on another member. This is normal if the member was slow or stopped earlier than the others. No data is lost as long as you keep the files of the other members.",
@@ -180,6 +215,10 @@ catalogue! {
     DbDamaged("db-damaged", Member, [Damage: RecordsUnreadable],
         "Pages or records in the db are damaged. etcdsnap therefore either reads a copy of the db that this member received from the leader, or rebuilds the data by replaying the complete WAL.",
         "Do not start etcd until these files are repaired. Check the disk. Then run doctor for recovery instructions.", [Diagnose, Verify, Save]),
+    /// A process other than etcd has locked the db.
+    DbLocked("db-locked", Member, [Warning: Harmless],
+        "Tools that open a db in place, such as bbolt and etcdutl, lock the file. When etcd starts, it waits for this lock. No data is lost.",
+        "Wait for the process that locked the db to finish, or stop that process. If etcd is waiting for the lock, it will then continue. Do not remove any files.", []),
     /// The db file is missing.
     DbMissing("db-missing", Member, [Damage: RecordsUnreadable],
         "The data dir does not contain a db. The data in the db is lost, unless the file is somewhere else or the WAL still contains every entry starting from entry 1.",
@@ -192,6 +231,18 @@ catalogue! {
     DbUnreadable("db-unreadable", Member, [Damage: RecordsUnreadable],
         "The beginning of the db is damaged, so the data in the file cannot be located. The records may still be present.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging can find records even if the beginning of the file is damaged.", [Diagnose, Salvage]),
+    /// A delta snapshot of etcd-backup-restore is missing or damaged.
+    DeltaLost("delta-lost", Snapshot, [Damage: WritesMissing],
+        "There is a gap in the revisions of the delta snapshots, or one of them does not match its SHA-256 checksum. etcdsnap stops applying deltas at that point, because the later deltas cannot be applied without the missing one.",
+        "Copy the delta snapshot from its bucket again. If it is lost, restore the data up to the revision shown in the finding.", [Verify]),
+    /// Delta snapshots of etcd-backup-restore were applied to a full snapshot.
+    DeltasApplied("deltas-applied", Snapshot, [Warning: Harmless, Note: Harmless],
+        "Delta snapshots contain keys and values, but no leases, users or roles. If a lease is not in the full snapshot, its time to live is unknown, so it does not expire.",
+        "Revoke the leases whose keys should be deleted. Repeat any changes to users and roles that were made after the full snapshot.", [ShowLeases]),
+    /// A full snapshot of etcd-backup-restore was read without its deltas.
+    DeltasLeftOut("deltas-left-out", Snapshot, [Warning: OtherBackupUnread],
+        "Delta snapshots with newer writes were found next to the full snapshot. The data that was read does not include these writes.",
+        "To include the newer writes, specify the last delta snapshot instead of the full snapshot. If you specify the directory, etcdsnap reads the newest full snapshot and its deltas.", []),
     /// The snapshot does not match its SHA-256 checksum.
     Digest("digest", Snapshot, [Damage: ValuesUnverified],
         "The SHA-256 checksum at the end of the snapshot does not match the contents, so the file was modified after it was saved. If the db structure is intact, the change may be in a value, in free space or in the checksum itself.",
@@ -200,6 +251,14 @@ catalogue! {
     DigestCut("digest-cut", Snapshot, [Damage: RecordsUnreadable],
         "The last bytes of the snapshot are missing, usually because a copy was interrupted. The db in the snapshot may be complete, but its values cannot be verified.",
         "Copy the snapshot from its source again, and compare the file sizes. If there is no other copy, restore this one without verifying the checksum.", [RestoreUnchecked]),
+    /// The intermediate SHA-256 values in the metadata are wrong.
+    DigestStates("digest-states", Snapshot, [Note: Harmless],
+        "A compressed snapshot stores intermediate hash values so that its checksum can be verified in parallel. These values could not be used, so etcdsnap verified the checksum sequentially instead. No data is lost.",
+        "No action is needed. If you save the snapshot to a new file, the intermediate hash values are regenerated.", [Save]),
+    /// The disk of a member is full, or was full when etcd exited.
+    DiskFull("disk-full", Member, [Warning: Harmless],
+        "etcd allocates 64 MB for each WAL segment and exits if the allocation fails. No data is lost, because etcd never acknowledges a write that it could not store.",
+        "Free at least 64 MB on that disk, but do not remove any files from the data dir. Then start the member.", []),
     /// A downgrade of the cluster is in progress.
     Downgrade("downgrade", Member, [Warning: Harmless],
         "A cluster downgrade to an older etcd release was started but has not finished. No data is lost. The downgrade continues when the member is started or restored.",
@@ -212,6 +271,10 @@ catalogue! {
     ElementFlags("element-flags", Pages, [Damage: RecordsUnreadable],
         "bbolt marks each element as either a key-value pair or a bucket, but this element is marked as something else. The page was modified, so its other contents may also be incorrect.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+    /// Elements were removed from a page.
+    ElementsRemoved("elements-removed", Pages, [Warning: Harmless],
+        "The page counts fewer elements than were written to it, as after a repair with the surgery command of bbolt. The snapshot's checksum is correct, so it contains everything that its member served. The removed records are missing, and any gaps in the history are reported as warnings too.",
+        "Keep the last backup from before the repair, and compare it with this one to find the missing keys. If nobody repaired the db, the member is damaged, so run doctor on all members.", [DiagnoseAll]),
     /// The data dir contains no data.
     Empty("empty", Member, [Note: Harmless],
         "The db contains no records and the WAL contains no entries, so the member never joined its cluster. There is no data to lose.",
@@ -224,6 +287,10 @@ catalogue! {
     EmptyKey("empty-key", Pages, [Damage: RecordsUnreadable],
         "bbolt never stores an empty key, so this page was modified. Its records may be incorrect.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+    /// No write to any key was found in these files.
+    EmptyStore("empty-store", Cluster, [Warning: Harmless],
+        "A new cluster created from these files would be empty. The files may come from the wrong endpoint, from a cluster whose clients use the v2 API, or from a member that was started without data.",
+        "Look for a snapshot next to these files, or for the data dirs of other members.", [DiagnoseAll]),
     /// The db or the WAL has a different owner than the member directory.
     FileOwner("file-owner", Member, [Warning: Harmless],
         "etcd usually runs as a dedicated user. If someone copied or restored a file as root, etcd may not have permission to read or write it.",
@@ -268,6 +335,10 @@ catalogue! {
     InterruptedDefrag("interrupted-defrag", Member, [Note: Harmless],
         "etcd was stopped while it was writing a defragmented copy of the db, and the unfinished file is still there. The db itself is unchanged, and no data is lost.",
         "Remove the unfinished file with the command shown in the finding.", []),
+    /// The backup contains encrypted objects, but not their encryption key.
+    KeyNotKept("key-not-kept", Snapshot, [Note: Harmless],
+        "An API server has encrypted some objects, usually Secrets, with a key from a file on its node. If all control plane nodes are lost, these objects can no longer be decrypted.",
+        "Save the certificates and configuration with each backup, or keep the encryption configuration and the PKI in another safe place.", []),
     /// Keys are out of order.
     KeyOrder("key-order", Pages, [Damage: RecordsUnreadable],
         "The keys on a page are not in ascending order, or they do not fit between the keys of the neighbouring pages. etcd may fail to find keys that exist, so reads and writes may give incorrect results.",
@@ -312,6 +383,14 @@ catalogue! {
     MemberAttributes("member-attributes", Member, [Warning: Harmless, Note: Harmless],
         "The db and the WAL contain different names or addresses for the same member. The keys are not affected. If this is reported as a warning, the peer URLs differ, and etcd 3.6 and later use the URLs in the db.",
         "Compare the addresses in the db and in the WAL with the member's actual addresses, and update any that are incorrect.", [ShowMembers]),
+    /// An old member is not in the new cluster, or has a different address.
+    MembersChanged("members-changed", Restore, [Warning: Harmless],
+        "The new member list omits learners, duplicate entries and members that were never started. If the addresses in a node's configuration differ from those in the old member list, etcdsnap uses the configured addresses. No data is lost.",
+        "If you still need a member that was left out of the new cluster, add it once the cluster is running. Alternatively, specify the full member list for the new cluster.", [Recover]),
+    /// The new cluster has fewer members than the old one.
+    MembersDropped("members-dropped", Restore, [Warning: Harmless],
+        "If you restore without the full member list, each node that restores the snapshot becomes a separate cluster. Each of these clusters looks healthy, but its writes never reach the others.",
+        "Specify the full member list, or use the recover command instead, which can reuse the old member list. If only one member is lost, do not restore. Remove that member from the running cluster, and add it again.", [Recover]),
     /// The last membership change is possibly uncommitted.
     MembershipPending("membership-pending", Cluster, [Warning: Harmless],
         "The most recent membership change was written to a WAL, but none of the WALs show whether the cluster committed the change. This affects which members are needed for quorum, because etcd starts with the voting members from before the change.",
@@ -340,6 +419,14 @@ catalogue! {
     ModRevision("mod-revision", History, [Damage: RecordsUnreadable],
         "The revision inside the record differs from the revision under which the record is stored. One of these revisions was modified, so the record may be incorrect.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+    /// The input does not reach the point in time that you asked for.
+    MomentNotReached("moment-not-reached", Snapshot, [Warning: Harmless],
+        "The input does not cover the exact point in time that you requested, so etcdsnap used the nearest one available. The data may have been different at the requested time.",
+        "Specify a newer backup or a member's WAL, or request a revision instead of a time.", [Info, History]),
+    /// Some revisions may be before or after the time that you asked for.
+    MomentUncertain("moment-uncertain", Snapshot, [Warning: Harmless],
+        "etcd does not record when a revision was written, so etcdsnap can only estimate the time. The finding lists the revisions that may have been written either before or after the requested time.",
+        "Review the changes in these revisions, and then specify the revision that you want instead of a time.", [History]),
     /// There are more findings than are listed.
     MoreFindings("more-findings", Pages, [Damage: RecordsUnreadable, Warning: Harmless, Note: Harmless],
         "The list of findings was truncated because it was too long. None of the omitted findings is more severe than this one.",
@@ -348,10 +435,22 @@ catalogue! {
     MultipleReferences("multiple-references", Pages, [Damage: RecordsUnreadable],
         "Every page should be referenced exactly once in the tree, but this page is referenced more than once. One reference therefore points to the wrong data, and the original data is unreachable. Starting etcd with this file makes the damage worse.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+    /// etcd lost its WAL, and started a new one next to its db.
+    NewWal("new-wal", Member, [Warning: Harmless],
+        "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. The member then serves the data in the db, which may be missing the last writes made before the WAL was lost. The new WAL cannot be used to rebuild or verify the db.",
+        "Take a new backup. Find out who or what removed the WAL.", [Save]),
+    /// The Kubernetes cluster was bootstrapped within a day of its last write.
+    NewlyFounded("newly-founded", Member, [Warning: Harmless, Note: Harmless],
+        "If etcd starts without its data dir, it bootstraps a new cluster, and its clients, such as an API server, fill that cluster with their defaults. The files are intact, but they contain none of the earlier keys.",
+        "If the cluster really is new, no action is needed. Otherwise, let this node rejoin the other members. If there are no other members, restore a backup.", [DiagnoseAll]),
     /// The WAL segment that follows a full segment is missing.
     NextSegmentMissing("next-segment-missing", Member, [Warning: LaterWritesMissing],
         "The last WAL segment is full. When that happens, etcd continues in a new segment, but that segment was not found. Unless etcd was killed before it could begin that segment, all writes in it are missing.",
         "Look for the next segment in the sequence. If these files are a copy, look in the original data dir. If you cannot find the segment, recover from another member.", [DiagnoseAll]),
+    /// No input has an intact copy of some records or entries.
+    NoIntactCopy("no-intact-copy", Cluster, [Damage: WritesMissing, Warning: WritesMissing],
+        "etcdsnap combined the damaged copies, but the same part is missing from all of them. If you recover the newest data, keys may be missing, values may be outdated, and deleted keys may still be present.",
+        "Specify more data dirs, backups or continuous archives. Even an old or damaged copy may contain the missing data. Otherwise, you must recover either an older, consistent revision or the newest revision with some data missing.", [DiagnoseAll, Recover]),
     /// Too few voting members were found to form a quorum.
     NoMajority("no-majority", Cluster, [Warning: LaterWritesMissing, Note: Harmless],
         "Raft requires a quorum (more than half of the voting members), but too few intact members were found. If this is reported as a note, the most up-to-date WAL still contains every acknowledged write. If it is reported as a warning, writes stored only on the missing members are lost unless you find those members.",
@@ -360,6 +459,22 @@ catalogue! {
     NoTrailer("no-trailer", Snapshot, [Note: Harmless],
         "A snapshot saved by etcd ends with a SHA-256 checksum, but this file does not. Either it is a db file, or its checksum was cut off. The file structure was checked, but etcdsnap can detect modified values only by comparing the db with the member's WAL.",
         "If this is a db file, no action is needed. If it is a snapshot, copy it from its source again.", []),
+    /// The CA of the node is not known to match the CA in the snapshot.
+    NodeAuthority("node-authority", Snapshot, [Damage: DamagedFile, Warning: Harmless],
+        "If the node's CA differs from the cluster's original CA, the API server rejects the cluster's kubelets and kubeconfigs. If this is reported as a warning, the CA was not checked, because the snapshot does not contain a readable CA.",
+        "Use certificates and configuration from the same cluster as the snapshot.", []),
+    /// A certificate in the certificate and configuration bundle has expired.
+    NodeCertificate("node-certificate", Snapshot, [Warning: Harmless],
+        "The control plane does not work with these files until the certificate is renewed. You can also renew the certificate after a restore, using the CA key.",
+        "Renew the certificates with kubeadm, and take a new backup.", []),
+    /// The certificate and configuration bundle is missing, damaged or unsafe.
+    NodeFiles("node-files", Snapshot, [Damage: DamagedFile, Warning: Harmless],
+        "The tar file of certificates and configuration that accompanies this backup cannot be used to rebuild a lost machine. This finding does not apply to the snapshot itself, which you can still restore on a node that has its own certificates and configuration.",
+        "Take a new backup that includes the certificates and configuration. If the tar file contains unsafe paths, find out who else can write to its location.", []),
+    /// The encryption keys of the node may not decrypt every object.
+    NodeKey("node-key", Snapshot, [Damage: DamagedFile, Warning: Harmless],
+        "An API server cannot list a resource if it cannot decrypt one of the resource's objects. If this is reported as a warning, the encryption key is in a KMS, so no backup contains the key.",
+        "Add the key shown in the finding back to the encryption configuration, or delete the objects that require that key. If you use a KMS, make sure that the KMS remains available even if the cluster is lost.", []),
     /// The NOSPACE alarm is active, because the db reached its quota.
     Nospace("nospace", Member, [Warning: Harmless],
         "The db reached its size limit, and the cluster refuses writes. No data is lost.",
@@ -368,18 +483,34 @@ catalogue! {
     NotBbolt("not-bbolt", Pages, [Damage: RecordsUnreadable],
         "The file does not begin with a bbolt header. Either it is another kind of file, or its beginning was overwritten.",
         "Check that you specified the correct file. If so, run doctor on the data dirs and your backups, or try to salvage the file.", [Diagnose, Salvage]),
+    /// The copies do not show which version of a record is correct.
+    NotSettled("not-settled", Cluster, [Damage: ValuesUnverified, Warning: ValuesUnverified],
+        "Some keys could not be verified, for one of four reasons. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key was found only in a WAL, which does not record the version and create revision of that key. Fourth, the outcome of a WAL entry depends on the patch release of etcd or on a restart, and no db shows that outcome.",
+        "Specify the data dirs of more members. If there are none, check the listed keys after the recovery. Kubernetes does not use the version or the create revision of a key.", [DiagnoseAll]),
     /// The size of the file is not valid for a db or a snapshot.
     OddLength("odd-length", Snapshot, [Damage: RecordsUnreadable, Warning: Harmless],
         "The size of a db file is a multiple of 512 bytes, and a snapshot is 32 bytes longer than its db. This file was truncated or modified in transit, so its values cannot be verified.",
         "Copy the file from its source again, and compare the sizes and checksums of both copies. If there is no other copy, restore this one without verifying the checksum.", [RestoreUnchecked]),
+    /// The old member kept its WAL outside its data dir.
+    OldWalDir("old-wal-dir", Restore, [Warning: Harmless],
+        "If etcd starts with the new data dir and the old WAL dir, it applies the old WAL again and serves wrong values.",
+        "On every node, move the old WAL dir away, and put the new WAL dir in its place. If the node's configuration is available, etcdsnap includes this step in its instructions.", []),
     /// Another data dir of the same member is newer, or may be newer.
     OlderCopy("older-copy", Cluster, [Warning: Harmless, Note: Harmless],
         "Two data dirs belong to the same member, and this one is ignored. If this is reported as a note, the other data dir is at least as up to date as this one. If it is reported as a warning, the other data dir is damaged, and either copy may be newer.",
         "Specify only the newer copy of the data dir for the recovery. Never run etcd from both copies.", [DiagnoseAll]),
+    /// A voting member has only the entries of its bootstrap.
+    OnlyBootstrapped("only-bootstrapped", Cluster, [Warning: Harmless],
+        "If a member starts on an empty data dir with its original settings, etcd bootstraps it again with the same member ID. The member has forgotten the writes that it acknowledged, and votes for any other member. The first start of a new cluster leaves the same files.",
+        "Do not start this member. Remove it from the cluster, and let it join as a new member. If you think that the whole cluster is new, run doctor on the data dirs of all voting members to confirm that.", [DiagnoseAll]),
     /// A page refers to a page that does not exist in the db.
     OutOfBounds("out-of-bounds", Pages, [Damage: RecordsUnreadable],
         "A page refers to a page number beyond the end of the db, or to one of the first two pages. The records that should be on that page are unreachable.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+    /// The data does not fit within the quota.
+    OverQuota("over-quota", Restore, [Warning: Harmless],
+        "Even after compaction and defragmentation, the db size is near or above the quota. A cluster that starts with this db raises the NOSPACE alarm at its first write.",
+        "Start the members with a larger quota, or exclude unneeded keys from the restore.", [ShowSpace]),
     /// A page extends beyond the end of the db.
     Overflow("overflow", Pages, [Damage: RecordsUnreadable],
         "A page header indicates that the page continues on overflow pages, but the db does not contain those pages. The records on the page cannot be read.",
@@ -404,10 +535,22 @@ catalogue! {
     PageType("page-type", Pages, [Damage: RecordsUnreadable],
         "A branch or leaf page was expected at this position in the tree, but the page has a different type. This can happen when the db is copied while it is in use. The records on this page and on all pages below it are unreachable.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+    /// A part of the input may contain data, but was not applied.
+    PartLeftOut("part-left-out", Snapshot, [Warning: OtherBackupUnread],
+        "The directory, tar file or zip file contains other data besides the backup that was read. Writes in that other data may be missing from the result.",
+        "Read the other data separately and compare it with the backup, or specify both as inputs to the recovery.", [Diff, Recover]),
+    /// A JSON dump does not contain all selected keys.
+    PartialDump("partial-dump", Snapshot, [Damage: WritesMissing, Warning: Harmless],
+        "The dump was made with a limit, or keys were removed from it afterwards. Only the keys in the dump are written.",
+        "If you need the other keys too, make a new dump without a limit, or take them from a backup.", [Keys]),
     /// An interrupted operation left an unfinished file behind.
     PartialFile("partial-file", Member, [Note: Harmless],
         "etcd was stopped while it was writing a new file, and the unfinished file is still there. etcd ignores the file, and no data is lost.",
         "Remove the unfinished file with the command shown in the finding.", []),
+    /// An earlier salvage wrote this data, and could not save all of it.
+    PartialSalvage("partial-salvage", Member, [Damage: WritesMissing, Warning: Harmless],
+        "The db is intact, but it was written from damaged files and records which revisions it lacks. Keys may be missing, values may be outdated, and deleted keys may still be present. The record ends when etcd starts on this data.",
+        "Run recover on this data together with any backups and other data dirs, which may contain the missing records. If you have no other copy, restore it and check your keys.", [DiagnoseAll, Recover]),
     /// The freelist contains a page that is in use.
     ReachableFreed("reachable-freed", Pages, [Damage: DamagedFile],
         "A page that contains data is also in the freelist, which is the list of free pages in the db. The data can still be read, but etcd would overwrite it.",
@@ -420,10 +563,18 @@ catalogue! {
     Record("record", History, [Damage: RecordsUnreadable],
         "The record has no key, or its revisions or version are invalid. The record was modified and may be incorrect. Other records are not affected.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+    /// The file is a redacted copy.
+    Redacted("redacted", Member, [Damage: RecordsWrong, Warning: Harmless, Note: Harmless],
+        "The values in this file were replaced so that it can be shared. You can read and serve it, but it does not count as a backup.",
+        "Use the original file or a backup to restore the cluster.", []),
     /// When etcd starts, it applies a transaction that it had refused.
     RefusedTxn("refused-transaction", Member, [Warning: Harmless],
         "A client sent a transaction that contains both writes and a read operation that is not allowed. In etcd 3.6 and earlier, only the member that received the transaction rejects it. The other members apply its writes, and so does every member that replays its WAL.",
         "Save the values of the affected keys before you start etcd. If the values are different after etcd starts, write the saved values back. etcd 3.7 is not affected, because it does not apply rejected transactions.", [ShowLog]),
+    /// The etcd release that you want to run does not start on this data dir.
+    RefusingRelease("refusing-release", Member, [Warning: Harmless],
+        "This etcd release cannot start because it rejects the version information or member list in the db, or a request in the WAL. By default, etcdsnap checks compatibility with the release that last wrote to the data dir. No data is lost.",
+        "Use one of the compatible releases listed in the finding. Alternatively, recover the data into a new cluster that runs the release that you need.", [Info, Recover]),
     /// Some etcd releases do not start on the restored data.
     RefusingServers("refusing-servers", Restore, [Note: Harmless],
         "The etcd releases listed in the finding cannot start with this data. No data is lost.",
@@ -436,6 +587,14 @@ catalogue! {
     Replay("replay", Member, [Damage: WritesMissing, Warning: WritesMissing],
         "The finding explains why the WAL could not be applied. The db can be read on its own, but it does not contain the writes that are only in the WAL.",
         "Recover from another member if there is one. Otherwise, save a snapshot of the db alone, and look for the missing writes in the WAL.", [SaveDbAlone, ShowLog]),
+    /// The WAL of a restored cluster does not say how it was restored.
+    RestoreUnknown("restore-unknown", Cluster, [Damage: RecordsWrong, Warning: Harmless],
+        "This WAL was created by a restore, but it does not record which backup or revision bump was used. etcdsnap can only infer them from the revisions that the WAL's transactions and compactions refer to. If this is reported as damage, those revisions are not enough to identify the backup and the bump. With the wrong backup or bump, a transaction that originally succeeded may fail when it is replayed. If this is reported as a warning, the WAL was applied.",
+        "Specify only the backup that the cluster was restored from. Also specify the revision bump used for that restore, or 0 if the revision was not bumped.", [RecoverWithBump]),
+    /// The cluster was restored from a backup.
+    Restored("restored", Member, [Note: Harmless],
+        "A restore or a recovery began the timeline of this member, so the writes that followed the restored backup are not part of it. If the revision was not bumped, clients that kept running may have missed changes.",
+        "If you expected the restore and it was bumped, no action is needed. If it was not bumped, restart every client that has been running since before the restore.", [Info]),
     /// The db was restored, but the WAL is from before the restore.
     RestoredDb("restored-db", Member, [Damage: WritesMissing],
         "The db and the WAL next to it have diverged, for example because the db was restored and the old WAL was kept. The db and the WAL may each be intact.",
@@ -472,6 +631,10 @@ catalogue! {
     Running("running", Member, [Warning: Harmless],
         "etcd has the files open and is writing to them, so the data that was read may come from different points in time. This is not a problem with the files themselves.",
         "Take a snapshot from the running etcd, and do not stop a member that its cluster needs for quorum. If the cluster has no leader, stop etcd and use its files, because a snapshot taken without a leader would be missing acknowledged writes.", [SnapshotFromServer]),
+    /// The output comes from what is left of a damaged input.
+    Salvaged("salvaged", Member, [Damage: RecordsUnreadable, Warning: RecordsUnreadable],
+        "The input is damaged, so etcdsnap shows the data that it could salvage. The finding reported as damage explains what is wrong with the input, and the warnings describe what may be missing or incorrect. The output may omit keys, objects or changes that did exist. The files were not changed.",
+        "Run the same command on another member's data dir or on a backup. To recover the cluster, run doctor on the data dirs and your backups.", [Diagnose, Verify]),
     /// The new cluster has the same ID as the old one.
     SameClusterId("same-cluster-id", Restore, [Warning: Harmless],
         "The URLs and the cluster token that you passed are the same as in the old cluster. An old member that is still running would accept the new members as part of its own cluster, and the data of the two clusters could be mixed.",
@@ -480,6 +643,10 @@ catalogue! {
     SenderBehind("sender-behind", Snapshot, [Warning: Harmless],
         "The snapshot is intact, but it contains only the writes that this member had applied. The member is behind its leader, has no leader or is a learner, or the leader could not be queried.",
         "A lag of a few revisions is normal under load. In other cases, take the snapshot from the leader, and find out why this member is behind.", []),
+    /// The member that sent the snapshot and another member have diverged.
+    SenderDiverged("sender-diverged", Snapshot, [Warning: Harmless],
+        "Two members have applied the same raft entries, but they have different revisions. This is not replication lag and will not resolve itself. The snapshot is intact, but its data is correct only if a quorum agrees with the member that sent the snapshot.",
+        "Keep your older backups. Take a snapshot of each member, and use the member name as the file name. Then run doctor on all the snapshots together.", [DiagnoseAll]),
     /// The data dirs belong to different clusters.
     SeveralClusters("several-clusters", Cluster, [Damage: WritesElsewhere],
         "The data dirs belong to different clusters. Their data is unrelated, so etcdsnap does not compare them.",
@@ -524,6 +691,10 @@ catalogue! {
     Surplus("surplus", Snapshot, [Note: Harmless],
         "The snapshot's checksum is correct, but the file contains extra bytes between the last db page and the checksum. The data is not affected.",
         "No action is needed. If you save the snapshot to a new file, the extra bytes are removed.", [Save]),
+    /// The object tags that etcd-backup-restore uses were not read.
+    TagsUnread("tags-unread", Snapshot, [Warning: OtherBackupUnread],
+        "etcd-backup-restore skips an object if its x-etcd-snapshot-exclude tag is true. etcdsnap did not read the tags, so it treats such an object like any other.",
+        "If an object has the exclude tag, specify the last delta or full snapshot that precedes that object, rather than the whole bucket prefix.", []),
     /// A deletion record contains more than its key.
     Tombstone("tombstone", History, [Damage: RecordsUnreadable],
         "A deletion record should contain only the key, but this record contains additional data, so it was modified. It is unknown whether the key was really deleted.",
@@ -540,10 +711,18 @@ catalogue! {
     TornWal("torn-wal", Member, [Warning: LaterWritesMissing, Note: Harmless],
         "etcd was writing to its WAL when it stopped, so the last record is incomplete. That record was never acknowledged to a client. If this is reported as a warning, the file itself ends inside or right after the last record. This may indicate an incomplete copy, which would be missing all later writes.",
         "If the files are a copy, compare their sizes with those of the originals. Otherwise, no action is needed, because etcd removes the incomplete record when it starts.", []),
+    /// The file was changed in transit by a terminal or a shell, or was split.
+    Transit("transit", Snapshot, [Damage: ValuesUnverified, Warning: Harmless],
+        "The file has converted line endings, starts with unrelated text, or is only one part of a split file. The etcd tools reject such a file. No data is lost if the finding reports that the repaired file matches the SHA-256 checksum.",
+        "Write the repaired snapshot to a new file. In future, copy files with a tool that does not use a terminal, such as kubectl cp or scp.", [Convert]),
     /// Members of one cluster have diverged.
     TwoHistories("two-histories", Cluster, [Damage: WritesElsewhere, Warning: Harmless],
         "The histories of these members have diverged. This happens after etcd is started with its force-new-cluster flag, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side is not known to have writes of its own, so the other side was chosen. Any possible data loss is reported separately.",
         "Keep copies of all data dirs. Decide which of the diverged timelines to keep, and run doctor only on the members that share that timeline. Manually copy any keys that you need from the other members.", [Diff, DiagnoseAll]),
+    /// It is unknown whether the recovered data includes an input's writes.
+    Unaccounted("unaccounted", Cluster, [Warning: WritesMissing, Note: Harmless],
+        "Either this input is damaged, or it shares too little history with the recovered data for etcdsnap to rule out a diverged timeline. The input may contain writes that are missing from the recovered data. If this is reported as a note, the note explains why no action is needed.",
+        "Keep the input, and compare it with the recovered data. If the input is damaged, salvage it first. If you know that the input is older than the recovered data, omit it.", [Diff, Salvage]),
     /// The WAL contains possibly uncommitted entries.
     Uncommitted("uncommitted", Member, [Note: Harmless],
         "etcdsnap cannot determine from this member's files whether the last WAL entries were committed. It applies these entries anyway, because they may have been acknowledged to clients.",
@@ -564,6 +743,10 @@ catalogue! {
     UnknownFile("unknown-file", Member, [Note: Harmless],
         "The data dir contains a file or directory that etcd did not create. etcd ignores it.",
         "Find out where the file or directory came from. If it is not needed, move it out of the data dir.", []),
+    /// Patch releases disagree on a WAL entry that the db does not contain yet.
+    UnknownOutcome("unknown-outcome", Member, [Warning: Harmless],
+        "The files are intact. Some patch releases of etcd accept this request and others refuse it, and the db does not contain the result yet. etcdsnap follows the rules of the release that it is tested with.",
+        "Start the member with its own release of etcd, or use a member or a backup whose db contains the entry. Otherwise, check the keys of that entry.", [ShowLog]),
     /// Elements of a page overlap.
     Unpacked("unpacked", Pages, [Damage: RecordsUnreadable],
         "Every key and value should occupy a separate part of the page, but here some of them overlap or are in the wrong place. At least one record contains bytes that belong to another record.",
@@ -580,6 +763,10 @@ catalogue! {
     UnsyncedWal("unsynced-wal", Member, [Warning: Harmless],
         "The WAL contains a zeroed sector near the end, followed by more entries. This happens when a power failure interrupts the last write. In that case, the member never acknowledged these entries, and no data is lost. However, the cause cannot be confirmed from the WAL.",
         "After a power failure, no action is needed, because etcd removes these entries. If there was no power failure, check the disk, and compare the data with another member or a backup before you start etcd.", [ShowLog]),
+    /// The data was written by an etcd release newer than any tested one.
+    UntestedRelease("untested-release", Member, [Note: Harmless],
+        "These files were written by an etcd release that etcdsnap has not been tested with, so they were checked using the rules of the latest tested release. It is unknown whether the newer release starts with these files, and that release may store data that these rules do not cover.",
+        "Start the member with the etcd release that wrote its data. Use a newer version of etcdsnap if one is available.", [Info]),
     /// The member has keys of the v2 API, which are not in the db.
     V2Data("v2-data", Member, [Warning: V2DataMissing],
         "etcd 3.5 and earlier store legacy v2 API keys outside the db. Snapshots and restores do not include these keys, and etcd 3.6 does not start with these files.",
@@ -620,192 +807,4 @@ catalogue! {
     ZombieMember("zombie-member", Records, [Warning: Harmless],
         "The db lists a member that was removed, or that is not in the raft configuration. Restores with etcd 3.4 and some 3.5 releases leave such members behind. No keys are lost.",
         "Recover the data into a new cluster, which rebuilds the member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
-    /// The disk of a member is full, or was full when etcd exited.
-    DiskFull("disk-full", Member, [Warning: Harmless],
-        "etcd allocates 64 MB for each WAL segment and exits if the allocation fails. No data is lost, because etcd never acknowledges a write that it could not store.",
-        "Free at least 64 MB on that disk, but do not remove any files from the data dir. Then start the member.", []),
-    /// No write to any key was found in these files.
-    EmptyStore("empty-store", Cluster, [Warning: Harmless],
-        "A new cluster created from these files would be empty. The files may come from the wrong endpoint, from a cluster whose clients use the v2 API, or from a member that was started without data.",
-        "Look for a snapshot next to these files, or for the data dirs of other members.", [DiagnoseAll]),
-    /// The new cluster has fewer members than the old one.
-    MembersDropped("members-dropped", Restore, [Warning: Harmless],
-        "If you restore without the full member list, each node that restores the snapshot becomes a separate cluster. Each of these clusters looks healthy, but its writes never reach the others.",
-        "Specify the full member list, or use the recover command instead, which can reuse the old member list. If only one member is lost, do not restore. Remove that member from the running cluster, and add it again.", [Recover]),
-    /// The data does not fit within the quota.
-    OverQuota("over-quota", Restore, [Warning: Harmless],
-        "Even after compaction and defragmentation, the db size is near or above the quota. A cluster that starts with this db raises the NOSPACE alarm at its first write.",
-        "Start the members with a larger quota, or exclude unneeded keys from the restore.", [ShowSpace]),
-    /// The WAL of a restored cluster does not say how it was restored.
-    RestoreUnknown("restore-unknown", Cluster, [Damage: RecordsWrong, Warning: Harmless],
-        "This WAL was created by a restore, but it does not record which backup or revision bump was used. etcdsnap can only infer them from the revisions that the WAL's transactions and compactions refer to. If this is reported as damage, those revisions are not enough to identify the backup and the bump. With the wrong backup or bump, a transaction that originally succeeded may fail when it is replayed. If this is reported as a warning, the WAL was applied.",
-        "Specify only the backup that the cluster was restored from. Also specify the revision bump used for that restore, or 0 if the revision was not bumped.", [RecoverWithBump]),
-    /// The backup was read from a tar or zip file.
-    ArchiveEntry("archive-entry", Snapshot, [Note: Harmless],
-        "etcdsnap reads one snapshot, db or data dir from the tar or zip file: either the only one present or the one that you selected. The other files are neither checked nor restored.",
-        "No action is needed. If you need certificates or configuration from the file, extract them with tar or unzip.", []),
-    /// A delta snapshot of etcd-backup-restore is missing or damaged.
-    DeltaLost("delta-lost", Snapshot, [Damage: WritesMissing],
-        "There is a gap in the revisions of the delta snapshots, or one of them does not match its SHA-256 checksum. etcdsnap stops applying deltas at that point, because the later deltas cannot be applied without the missing one.",
-        "Copy the delta snapshot from its bucket again. If it is lost, restore the data up to the revision shown in the finding.", [Verify]),
-    /// Delta snapshots of etcd-backup-restore were applied to a full snapshot.
-    DeltasApplied("deltas-applied", Snapshot, [Warning: Harmless, Note: Harmless],
-        "Delta snapshots contain keys and values, but no leases, users or roles. If a lease is not in the full snapshot, its time to live is unknown, so it does not expire.",
-        "Revoke the leases whose keys should be deleted. Repeat any changes to users and roles that were made after the full snapshot.", [ShowLeases]),
-    /// A full snapshot of etcd-backup-restore was read without its deltas.
-    DeltasLeftOut("deltas-left-out", Snapshot, [Warning: OtherBackupUnread],
-        "Delta snapshots with newer writes were found next to the full snapshot. The data that was read does not include these writes.",
-        "To include the newer writes, specify the last delta snapshot instead of the full snapshot. If you specify the directory, etcdsnap reads the newest full snapshot and its deltas.", []),
-    /// The file was changed in transit by a terminal or a shell, or was split.
-    Transit("transit", Snapshot, [Damage: ValuesUnverified, Warning: Harmless],
-        "The file has converted line endings, starts with unrelated text, or is only one part of a split file. The etcd tools reject such a file. No data is lost if the finding reports that the repaired file matches the SHA-256 checksum.",
-        "Write the repaired snapshot to a new file. In future, copy files with a tool that does not use a terminal, such as kubectl cp or scp.", [Convert]),
-    /// A continuous archive is missing some entries, or their exact times.
-    ArchiveGap("archive-gap", Snapshot, [Warning: OtherPointInTime],
-        "The continuous archive has a gap because the archiver was not running, the archived member was lagging, or the cluster was restored. Entries that were still in the WAL when archiving resumed were archived with approximate timestamps. Any other entries from that period are missing.",
-        "Specify a revision, or a time that is outside the gap in the continuous archive. Set up an alert on archiver lag.", [Info, History]),
-    /// A file of a continuous archive is damaged or missing.
-    ArchiveLost("archive-lost", Snapshot, [Damage: WritesMissing, Warning: Harmless],
-        "If a WAL chunk is lost, you cannot restore to any point in time between that chunk and the next base snapshot. If a base snapshot is lost, no data is lost, as long as an earlier base snapshot and all WAL chunks after that snapshot are intact.",
-        "Copy the file from a replica of the backup storage, or restore to a point in time before the lost file.", [Verify]),
-    /// The HashKV of a continuous archive differs from that of its member.
-    ArchiveMismatch("archive-mismatch", Snapshot, [Damage: RecordsWrong],
-        "The keys rebuilt from the continuous archive did not match the member's keys. Either the member's db is corrupt, or etcd and etcdsnap applied an entry differently. The archiver then took a new base snapshot, so the data archived since then matches the member.",
-        "Compare the HashKV results of all members. To see which keys differ, compare the archived data from before and after the new base snapshot.", [Diff]),
-    /// One point in time of a continuous archive was read.
-    ArchiveMoment("archive-moment", Snapshot, [Note: Harmless],
-        "etcdsnap rebuilt the data by applying committed entries to a base snapshot, up to the selected point in time. The result includes leases and users.",
-        "Check that the last applied entry was written before the mistake that you want to undo.", [Info]),
-    /// A continuous archive also contains an earlier, diverged timeline.
-    ArchiveHistory("archive-history", Snapshot, [Warning: WritesElsewhere, Note: Harmless],
-        "The cluster was restored, or it lost its data and started empty, so the continuous archive contains a timeline older than the one that was read. If this is reported as a warning, either etcdsnap did not compare the two timelines, or the older one contains keys that are missing or outdated in the newer one.",
-        "If the cluster was rolled back by mistake, read the earlier timeline. To do so, specify the directory shown in the finding, or a time before the rollback.", [Info, Diff]),
-    /// A part of the input may contain data, but was not applied.
-    PartLeftOut("part-left-out", Snapshot, [Warning: OtherBackupUnread],
-        "The directory, tar file or zip file contains other data besides the backup that was read. Writes in that other data may be missing from the result.",
-        "Read the other data separately and compare it with the backup, or specify both as inputs to the recovery.", [Diff, Recover]),
-    /// The input does not reach the point in time that you asked for.
-    MomentNotReached("moment-not-reached", Snapshot, [Warning: Harmless],
-        "The input does not cover the exact point in time that you requested, so etcdsnap used the nearest one available. The data may have been different at the requested time.",
-        "Specify a newer backup or a member's WAL, or request a revision instead of a time.", [Info, History]),
-    /// Some revisions may be before or after the time that you asked for.
-    MomentUncertain("moment-uncertain", Snapshot, [Warning: Harmless],
-        "etcd does not record when a revision was written, so etcdsnap can only estimate the time. The finding lists the revisions that may have been written either before or after the requested time.",
-        "Review the changes in these revisions, and then specify the revision that you want instead of a time.", [History]),
-    /// The object tags that etcd-backup-restore uses were not read.
-    TagsUnread("tags-unread", Snapshot, [Warning: OtherBackupUnread],
-        "etcd-backup-restore skips an object if its x-etcd-snapshot-exclude tag is true. etcdsnap did not read the tags, so it treats such an object like any other.",
-        "If an object has the exclude tag, specify the last delta or full snapshot that precedes that object, rather than the whole bucket prefix.", []),
-    /// It is unknown whether the recovered data includes an input's writes.
-    Unaccounted("unaccounted", Cluster, [Warning: WritesMissing, Note: Harmless],
-        "Either this input is damaged, or it shares too little history with the recovered data for etcdsnap to rule out a diverged timeline. The input may contain writes that are missing from the recovered data. If this is reported as a note, the note explains why no action is needed.",
-        "Keep the input, and compare it with the recovered data. If the input is damaged, salvage it first. If you know that the input is older than the recovered data, omit it.", [Diff, Salvage]),
-    /// An old member is not in the new cluster, or has a different address.
-    MembersChanged("members-changed", Restore, [Warning: Harmless],
-        "The new member list omits learners, duplicate entries and members that were never started. If the addresses in a node's configuration differ from those in the old member list, etcdsnap uses the configured addresses. No data is lost.",
-        "If you still need a member that was left out of the new cluster, add it once the cluster is running. Alternatively, specify the full member list for the new cluster.", [Recover]),
-    /// The old member kept its WAL outside its data dir.
-    OldWalDir("old-wal-dir", Restore, [Warning: Harmless],
-        "If etcd starts with the new data dir and the old WAL dir, it applies the old WAL again and serves wrong values.",
-        "On every node, move the old WAL dir away, and put the new WAL dir in its place. If the node's configuration is available, etcdsnap includes this step in its instructions.", []),
-    /// The restore disabled authentication.
-    AuthDisabled("auth-disabled", Restore, [Warning: Harmless],
-        "Every client that can reach the new cluster can read and modify all data. The users, roles and passwords are still stored.",
-        "Before clients connect, set a new password for root and enable authentication again.", [ShowUsers]),
-    /// The times in a continuous archive may be wrong.
-    ArchiveClock("archive-clock", Snapshot, [Warning: Harmless],
-        "An archiver's clock jumped, two archivers had unsynchronised clocks, or an archiver restarted its run numbering. No entry is lost, but if you specify a time within the range shown in the finding, you may get older or newer data than you expect.",
-        "Specify a revision instead of a time. Synchronise the clocks on the archiver hosts before you start the archivers.", [History, Info]),
-    /// A process other than etcd has locked the db.
-    DbLocked("db-locked", Member, [Warning: Harmless],
-        "Tools that open a db in place, such as bbolt and etcdutl, lock the file. When etcd starts, it waits for this lock. No data is lost.",
-        "Wait for the process that locked the db to finish, or stop that process. If etcd is waiting for the lock, it will then continue. Do not remove any files.", []),
-    /// The etcd release that you want to run does not start on this data dir.
-    RefusingRelease("refusing-release", Member, [Warning: Harmless],
-        "This etcd release cannot start because it rejects the version information or member list in the db, or a request in the WAL. By default, etcdsnap checks compatibility with the release that last wrote to the data dir. No data is lost.",
-        "Use one of the compatible releases listed in the finding. Alternatively, recover the data into a new cluster that runs the release that you need.", [Info, Recover]),
-    /// No input has an intact copy of some records or entries.
-    NoIntactCopy("no-intact-copy", Cluster, [Damage: WritesMissing, Warning: WritesMissing],
-        "etcdsnap combined the damaged copies, but the same part is missing from all of them. If you recover the newest data, keys may be missing, values may be outdated, and deleted keys may still be present.",
-        "Specify more data dirs, backups or continuous archives. Even an old or damaged copy may contain the missing data. Otherwise, you must recover either an older, consistent revision or the newest revision with some data missing.", [DiagnoseAll, Recover]),
-    /// The copies do not show which version of a record is correct.
-    NotSettled("not-settled", Cluster, [Damage: ValuesUnverified, Warning: ValuesUnverified],
-        "Some keys could not be verified, for one of four reasons. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key was found only in a WAL, which does not record the version and create revision of that key. Fourth, the outcome of a WAL entry depends on the patch release of etcd or on a restart, and no db shows that outcome.",
-        "Specify the data dirs of more members. If there are none, check the listed keys after the recovery. Kubernetes does not use the version or the create revision of a key.", [DiagnoseAll]),
-    /// The Kubernetes cluster was bootstrapped within a day of its last write.
-    NewlyFounded("newly-founded", Member, [Warning: Harmless, Note: Harmless],
-        "If etcd starts without its data dir, it bootstraps a new cluster, and its clients, such as an API server, fill that cluster with their defaults. The files are intact, but they contain none of the earlier keys.",
-        "If the cluster really is new, no action is needed. Otherwise, let this node rejoin the other members. If there are no other members, restore a backup.", [DiagnoseAll]),
-    /// One backup in a directory was chosen as the input.
-    BackupChosen("backup-chosen", Snapshot, [Warning: Harmless, Note: Harmless],
-        "etcdsnap selected the intact backup that contains this cluster's most recent data. Any later backups were compared with the recovered data. Earlier backups were not read.",
-        "To use another backup, specify its path. If the finding lists damaged backups, check the job that creates them.", [Verify]),
-    /// The backup contains encrypted objects, but not their encryption key.
-    KeyNotKept("key-not-kept", Snapshot, [Note: Harmless],
-        "An API server has encrypted some objects, usually Secrets, with a key from a file on its node. If all control plane nodes are lost, these objects can no longer be decrypted.",
-        "Save the certificates and configuration with each backup, or keep the encryption configuration and the PKI in another safe place.", []),
-    /// The certificate and configuration bundle is missing, damaged or unsafe.
-    NodeFiles("node-files", Snapshot, [Damage: DamagedFile, Warning: Harmless],
-        "The tar file of certificates and configuration that accompanies this backup cannot be used to rebuild a lost machine. This finding does not apply to the snapshot itself, which you can still restore on a node that has its own certificates and configuration.",
-        "Take a new backup that includes the certificates and configuration. If the tar file contains unsafe paths, find out who else can write to its location.", []),
-    /// The CA of the node is not known to match the CA in the snapshot.
-    NodeAuthority("node-authority", Snapshot, [Damage: DamagedFile, Warning: Harmless],
-        "If the node's CA differs from the cluster's original CA, the API server rejects the cluster's kubelets and kubeconfigs. If this is reported as a warning, the CA was not checked, because the snapshot does not contain a readable CA.",
-        "Use certificates and configuration from the same cluster as the snapshot.", []),
-    /// The encryption keys of the node may not decrypt every object.
-    NodeKey("node-key", Snapshot, [Damage: DamagedFile, Warning: Harmless],
-        "An API server cannot list a resource if it cannot decrypt one of the resource's objects. If this is reported as a warning, the encryption key is in a KMS, so no backup contains the key.",
-        "Add the key shown in the finding back to the encryption configuration, or delete the objects that require that key. If you use a KMS, make sure that the KMS remains available even if the cluster is lost.", []),
-    /// A certificate in the certificate and configuration bundle has expired.
-    NodeCertificate("node-certificate", Snapshot, [Warning: Harmless],
-        "The control plane does not work with these files until the certificate is renewed. You can also renew the certificate after a restore, using the CA key.",
-        "Renew the certificates with kubeadm, and take a new backup.", []),
-    /// The intermediate SHA-256 values in the metadata are wrong.
-    DigestStates("digest-states", Snapshot, [Note: Harmless],
-        "A compressed snapshot stores intermediate hash values so that its checksum can be verified in parallel. These values could not be used, so etcdsnap verified the checksum sequentially instead. No data is lost.",
-        "No action is needed. If you save the snapshot to a new file, the intermediate hash values are regenerated.", [Save]),
-    /// The data was written by an etcd release newer than any tested one.
-    UntestedRelease("untested-release", Member, [Note: Harmless],
-        "These files were written by an etcd release that etcdsnap has not been tested with, so they were checked using the rules of the latest tested release. It is unknown whether the newer release starts with these files, and that release may store data that these rules do not cover.",
-        "Start the member with the etcd release that wrote its data. Use a newer version of etcdsnap if one is available.", [Info]),
-    /// The output comes from what is left of a damaged input.
-    Salvaged("salvaged", Member, [Damage: RecordsUnreadable, Warning: RecordsUnreadable],
-        "The input is damaged, so etcdsnap shows the data that it could salvage. The finding reported as damage explains what is wrong with the input, and the warnings describe what may be missing or incorrect. The output may omit keys, objects or changes that did exist. The files were not changed.",
-        "Run the same command on another member's data dir or on a backup. To recover the cluster, run doctor on the data dirs and your backups.", [Diagnose, Verify]),
-    /// The member that sent the snapshot and another member have diverged.
-    SenderDiverged("sender-diverged", Snapshot, [Warning: Harmless],
-        "Two members have applied the same raft entries, but they have different revisions. This is not replication lag and will not resolve itself. The snapshot is intact, but its data is correct only if a quorum agrees with the member that sent the snapshot.",
-        "Keep your older backups. Take a snapshot of each member, and use the member name as the file name. Then run doctor on all the snapshots together.", [DiagnoseAll]),
-    /// etcd lost its WAL, and started a new one next to its db.
-    NewWal("new-wal", Member, [Warning: Harmless],
-        "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. The member then serves the data in the db, which may be missing the last writes made before the WAL was lost. The new WAL cannot be used to rebuild or verify the db.",
-        "Take a new backup. Find out who or what removed the WAL.", [Save]),
-    /// A JSON dump does not contain all selected keys.
-    PartialDump("partial-dump", Snapshot, [Damage: WritesMissing, Warning: Harmless],
-        "The dump was made with a limit, or keys were removed from it afterwards. Only the keys in the dump are written.",
-        "If you need the other keys too, make a new dump without a limit, or take them from a backup.", [Keys]),
-    /// An earlier salvage wrote this data, and could not save all of it.
-    PartialSalvage("partial-salvage", Member, [Damage: WritesMissing, Warning: Harmless],
-        "The db is intact, but it was written from damaged files and records which revisions it lacks. Keys may be missing, values may be outdated, and deleted keys may still be present. The record ends when etcd starts on this data.",
-        "Run recover on this data together with any backups and other data dirs, which may contain the missing records. If you have no other copy, restore it and check your keys.", [DiagnoseAll, Recover]),
-    /// Elements were removed from a page.
-    ElementsRemoved("elements-removed", Pages, [Warning: Harmless],
-        "The page counts fewer elements than were written to it, as after a repair with the surgery command of bbolt. The snapshot's checksum is correct, so it contains everything that its member served. The removed records are missing, and any gaps in the history are reported as warnings too.",
-        "Keep the last backup from before the repair, and compare it with this one to find the missing keys. If nobody repaired the db, the member is damaged, so run doctor on all members.", [DiagnoseAll]),
-    /// The file is a redacted copy.
-    Redacted("redacted", Member, [Damage: RecordsWrong, Warning: Harmless, Note: Harmless],
-        "The values in this file were replaced so that it can be shared. You can read and serve it, but it does not count as a backup.",
-        "Use the original file or a backup to restore the cluster.", []),
-    /// The cluster was restored from a backup.
-    Restored("restored", Member, [Note: Harmless],
-        "A restore or a recovery began the timeline of this member, so the writes that followed the restored backup are not part of it. If the revision was not bumped, clients that kept running may have missed changes.",
-        "If you expected the restore and it was bumped, no action is needed. If it was not bumped, restart every client that has been running since before the restore.", [Info]),
-    /// Patch releases disagree on a WAL entry that the db does not contain yet.
-    UnknownOutcome("unknown-outcome", Member, [Warning: Harmless],
-        "The files are intact. Some patch releases of etcd accept this request and others refuse it, and the db does not contain the result yet. etcdsnap follows the rules of the release that it is tested with.",
-        "Start the member with its own release of etcd, or use a member or a backup whose db contains the entry. Otherwise, check the keys of that entry.", [ShowLog]),
-    /// A voting member has only the entries of its bootstrap.
-    OnlyBootstrapped("only-bootstrapped", Cluster, [Warning: Harmless],
-        "If a member starts on an empty data dir with its original settings, etcd bootstraps it again with the same member ID. The member has forgotten the writes that it acknowledged, and votes for any other member. The first start of a new cluster leaves the same files.",
-        "Do not start this member. Remove it from the cluster, and let it join as a new member. If you think that the whole cluster is new, run doctor on the data dirs of all voting members to confirm that.", [DiagnoseAll]),
 }

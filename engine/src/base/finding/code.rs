@@ -80,44 +80,6 @@ impl Serialize for Code {
     }
 }
 
-impl Ord for Code {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.as_str().cmp(other.as_str())
-    }
-}
-
-impl PartialOrd for Code {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-/// Sorts `codes` by their words at compile time. The standard sort is not `const`, so this moves
-/// each code backwards until it is in place.
-pub(super) const fn sorted<const N: usize>(mut codes: [Code; N]) -> [Code; N] {
-    let mut index = 1;
-    while index < N {
-        if index > 0
-            && is_before(codes[index].as_str().as_bytes(), codes[index - 1].as_str().as_bytes())
-        {
-            codes.swap(index, index - 1);
-            index -= 1;
-        } else {
-            index += 1;
-        }
-    }
-    codes
-}
-
-/// Whether `left` sorts before `right`. This is `<` for slices, which is not `const`.
-const fn is_before(left: &[u8], right: &[u8]) -> bool {
-    match (left, right) {
-        ([first, left @ ..], [second, right @ ..]) if *first == *second => is_before(left, right),
-        ([first, ..], [second, ..]) => *first < *second,
-        (_, right) => !right.is_empty(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
