@@ -10,18 +10,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
+#[cfg(feature = "forensics")]
+use crate::forensics::redact;
+#[cfg(feature = "salvage")]
+use crate::forensics::salvage;
+#[cfg(feature = "recovery")]
+use crate::recovery::repair;
+#[cfg(feature = "serve")]
+use crate::serve;
 use crate::{
     base::finding::{Finding, Severity},
     base::os::SystemFault,
     base::progress::Interrupted,
     base::source,
     base::staging::{IoError, SpaceError, TargetError},
-    forensics::{redact, salvage},
     formats::bolt::{self, ReadError},
     input::{archive, datadir, member, v2store},
     keyspace::{mvcc, rewrite, schema, snapshot},
-    recovery::{diagnose, repair, restore},
-    serve,
+    recovery::{diagnose, restore},
 };
 
 /// Sorts errors into the kinds that a caller needs to distinguish.
@@ -225,6 +231,7 @@ pub enum Cause {
     NotReplayed(#[from] member::NotReplayed),
     #[error(transparent)]
     Lacking(#[from] member::Lacking),
+    #[cfg(feature = "serve")]
     #[error(transparent)]
     Api(#[from] serve::Error),
     #[error(transparent)]
@@ -233,10 +240,13 @@ pub enum Cause {
     Restore(#[from] restore::Error),
     #[error(transparent)]
     Rewrite(#[from] rewrite::Error),
+    #[cfg(feature = "forensics")]
     #[error(transparent)]
     Redact(#[from] redact::Error),
+    #[cfg(feature = "salvage")]
     #[error(transparent)]
     Salvage(#[from] salvage::Error),
+    #[cfg(feature = "recovery")]
     #[error(transparent)]
     Mend(#[from] repair::membership::Error),
     #[error(transparent)]
@@ -332,11 +342,11 @@ impl Error {
     /// same job may succeed now.
     pub fn is_due_to_changed_files(&self) -> bool {
         match &self.0.cause {
-            Cause::Open(error)
-            | Cause::Against(diagnose::AgainstError::Open(error))
-            | Cause::Mend(repair::membership::Error::Open(error)) => {
+            Cause::Open(error) | Cause::Against(diagnose::AgainstError::Open(error)) => {
                 error.is_due_to_changed_files()
             }
+            #[cfg(feature = "recovery")]
+            Cause::Mend(repair::membership::Error::Open(error)) => error.is_due_to_changed_files(),
             Cause::Source(source::Error::Changed { .. }) => true,
             _ => false,
         }
@@ -465,12 +475,19 @@ impl Cause {
             Cause::NotReplayed(error) if error.damage => ErrorKind::Damage,
             Cause::Lacking(_) | Cause::V2Store(_) | Cause::Incomplete(_) => ErrorKind::Damage,
             Cause::Loss(finding) if finding.severity == Severity::Damage => ErrorKind::Damage,
+            #[cfg(feature = "serve")]
             Cause::Api(error) => kind_of_api(error),
             Cause::Snapshot(error) => kind_of_snapshot(error),
             Cause::Restore(error) => kind_of_restore(error),
             Cause::Rewrite(error) => kind_of_rewrite(error),
+            #[cfg(feature = "forensics")]
             Cause::Redact(error) => kind_of_redact(error),
-            Cause::Salvage(salvage::Error::Interrupted(_)) => ErrorKind::Interrupted,
+            #[cfg(feature = "salvage")]
+            Cause::Salvage(error) => match error {
+                salvage::Error::Interrupted(_) => ErrorKind::Interrupted,
+                _ => ErrorKind::Cannot,
+            },
+            #[cfg(feature = "recovery")]
             Cause::Mend(error) => kind_of_repair(error),
             Cause::Against(diagnose::AgainstError::Open(error)) => kind_of_open(error),
             Cause::Against(diagnose::AgainstError::KeySpace(error)) => kind_of_key_space(error),
@@ -479,7 +496,6 @@ impl Cause {
             | Cause::Source(_)
             | Cause::NotReplayed(_)
             | Cause::Loss(_)
-            | Cause::Salvage(_)
             | Cause::Space(_)
             | Cause::Io(_)
             | Cause::NoSegments
@@ -529,6 +545,7 @@ fn kind_of_open(error: &member::Error) -> ErrorKind {
     }
 }
 
+#[cfg(feature = "serve")]
 fn kind_of_api(error: &serve::Error) -> ErrorKind {
     match error {
         serve::Error::Moved(error) | serve::Error::Unpack(error) => kind_of_open(error),
@@ -579,6 +596,7 @@ fn kind_of_restore(error: &restore::Error) -> ErrorKind {
     }
 }
 
+#[cfg(feature = "forensics")]
 fn kind_of_redact(error: &redact::Error) -> ErrorKind {
     match error {
         redact::Error::Interrupted(_) => ErrorKind::Interrupted,
@@ -588,6 +606,7 @@ fn kind_of_redact(error: &redact::Error) -> ErrorKind {
     }
 }
 
+#[cfg(feature = "recovery")]
 fn kind_of_repair(error: &repair::membership::Error) -> ErrorKind {
     match error {
         repair::membership::Error::Open(error) => kind_of_open(error),

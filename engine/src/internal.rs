@@ -46,13 +46,13 @@ pub mod metrics {
     pub use crate::jobs::metrics::{Counts, Metrics};
 }
 
-#[cfg(feature = "kube")]
+#[cfg(all(feature = "kube", feature = "recovery"))]
 pub mod node {
     pub use crate::jobs::node::{
-        Action, ApiServer, Certificates, Data, DetachedDb, Founding, Goal, GoingBack, History,
-        Kubelet, KubeletStart, LastRestore, Layout, Managed, Mark, NewerWrites, Node, Objects,
-        OldDir, Order, Phase, Relation, Serving, Staged, StaticPod, Versions, Voter, Write,
-        content_of, find, is_running, revision_in, write_joining,
+        ApiServer, Certificates, Data, DetachedDb, Founding, GoingBack, History, Kubelet,
+        KubeletStart, LastRestore, Managed, Mark, NewerWrites, Node, Objects, OldDir, Order,
+        Relation, Staged, StaticPod, Versions, Voter, Write, content_of, find, is_running,
+        revision_in, write_joining,
     };
 }
 

@@ -83,9 +83,10 @@
 //! Every job returns an [`Error`] with an [`ErrorKind`]. `{error:?}` prints it with its causes, as
 //! returning it from `main` does; `{error}` leaves them out.
 //!
-//! The features `kube` and `zstd` are on by default. `age` and `ssh` add encrypted backups, and
-//! `archives` adds backups that other programs packed. `search` adds the jobs `find` and `trace`,
-//! and `html` adds the report as a web page.
+//! Without default features, the crate reads, verifies, saves and restores uncompressed files. The
+//! features `zstd`, `kube`, `salvage`, `recovery`, `forensics`, `serve` and `archiver` are on by
+//! default. `age` and `ssh` add encrypted backups, and `archives` adds backups that other programs
+//! packed. `search` adds the jobs `find` and `trace`, and `html` adds the report as a web page.
 //!
 //! # Below the jobs
 //!
@@ -111,6 +112,11 @@
 //! the next release, unless the change log gives an upgrade step. Any other item may change.
 
 #![warn(unnameable_types)]
+// The core has helpers that only optional parts call. The full build finds those that nothing calls.
+#![cfg_attr(
+    not(all(feature = "archiver", feature = "forensics", feature = "kube", feature = "serve")),
+    allow(dead_code, unused_imports, rustdoc::broken_intra_doc_links)
+)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // A unit test shares code with `tests/draws`, which refers to the engine by its crate name.
@@ -123,6 +129,7 @@ mod cpu_time;
 
 mod base;
 mod error;
+#[cfg(feature = "salvage")]
 mod forensics;
 mod formats;
 mod input;
@@ -131,6 +138,7 @@ mod keyspace;
 #[cfg(feature = "kube")]
 mod kubernetes;
 mod recovery;
+#[cfg(feature = "serve")]
 pub mod serve;
 
 #[doc(hidden)]
@@ -204,7 +212,7 @@ pub mod datadir {
 /// [`jobs::doctor`].
 pub mod diagnose {
     pub use crate::recovery::diagnose::{
-        Against, AgainstError, Diagnosis, Evidence, ServerStart, StartOutcome, Verdict,
+        Against, AgainstError, Diagnosis, Evidence, ServerStart, StartOutcome, Verdict, Way,
         against_log, diagnose,
     };
 }
@@ -264,11 +272,13 @@ pub mod member {
 /// Copies a db without its values, so that it can be attached to a bug report.
 ///
 /// The structure, sizes and revisions stay the same. See [`redact_file`](redact::redact_file).
+#[cfg(feature = "forensics")]
 pub mod redact {
     pub use crate::forensics::redact::{Error, KeyMap, Keys, Redacted, redact_file};
 }
 
 /// Repairs a member's db if its WAL proves the correct content.
+#[cfg(feature = "recovery")]
 pub mod repair {
     /// Corrects the bucket `members` from raft's configuration, and writes a new data dir.
     pub mod membership {
@@ -318,6 +328,7 @@ pub mod rewrite {
 /// [`Survey`](salvage::Survey) finds the best available tree, and [`Plan`](salvage::Plan) fills its
 /// gaps and writes the new file. [`Carver`](salvage::Carver) lists the records that free pages
 /// still contain.
+#[cfg(feature = "salvage")]
 pub mod salvage {
     pub use crate::forensics::salvage::{
         BucketFrom, BucketReport, Carved, Carver, Certainty, DamagedRecord, Doubt, Doubtful, Error,

@@ -180,7 +180,7 @@ fn exact_value(flag: &GivenFlag, typed: &[OsString]) -> Option<OsString> {
     flag.value.as_ref()?;
     let [word] = typed else { return typed.last().cloned() };
     let rest = word.as_bytes().get(flag.name.len()..)?;
-    Some(OsStr::from_bytes(rest.strip_prefix(b"=").unwrap_or(rest)).to_owned())
+    Some(OsStr::from_bytes(rest.trim_prefix(b"=")).to_owned())
 }
 
 /// Whether `flag` is `-o` or `--output` with a format as its value, and `command` has no other use

@@ -121,7 +121,7 @@ pub(super) fn split(
                 word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)))
             }
             Some((name, rest)) if !rest.is_empty() && value_kind(name) != ValueKind::Absent => {
-                (name, Some(rest.strip_prefix('=').unwrap_or(rest)))
+                (name, Some(rest.trim_prefix('=')))
             }
             _ => (word, None),
         };

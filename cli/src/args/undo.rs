@@ -123,7 +123,7 @@ pub struct PutBack {
 
 /// Parses an IP address with a port. A port alone, or one of `localhost`, is on 127.0.0.1.
 fn parse_metrics_address(text: &str) -> Result<SocketAddr, &'static str> {
-    let port = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
+    let port = text.trim_prefix("localhost:").parse::<u16>();
     port.map(|port| (Ipv4Addr::LOCALHOST, port).into())
         .or_else(|_| text.parse())
         .map_err(|_| "expected a port, or an IP address with a port, such as 2479 or 0.0.0.0:2479")

@@ -21,7 +21,6 @@ use etcdsnap_engine::{
             Part, Report,
             html::{self, Section},
         },
-        what_happened::Event,
     },
     progress::{Progress as _, Step},
     staging::{Filesystem, IoError, Space, Target},
@@ -72,7 +71,8 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
         &ReportWords(Request::of_process()),
     )?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
-    let page = html::page(&report);
+    let request = Request::of_process().without(&["--no-mmap"]);
+    let page = html::page(&report, &|event| super::event_details::command(event, &request));
     let exit = Exit::success_if(report.is_sound());
 
     let filesystem = target.file().map(Filesystem::of);
@@ -126,10 +126,6 @@ impl Words for ReportWords {
 
     fn command(&self, task: &Task) -> String {
         task::command(task, &self.0)
-    }
-
-    fn details(&self, event: &Event) -> Option<String> {
-        super::event_details::command(event, &self.0.clone().without(&["--no-mmap"]))
     }
 
     fn refused(&self, path: &Path, error: &Error) {

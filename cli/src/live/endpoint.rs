@@ -64,9 +64,7 @@ impl Endpoint {
         );
 
         let (scheme, address) = match given.split_once(':') {
-            Some((scheme @ ("unix" | "unixs"), path)) => {
-                (scheme, path.strip_prefix("//").unwrap_or(path))
-            }
+            Some((scheme @ ("unix" | "unixs"), path)) => (scheme, path.trim_prefix("//")),
             _ => {
                 let (scheme, rest) = given.split_once("://").unwrap_or(("", given));
                 (scheme, strip_brackets(rest.split('/').next().unwrap_or(rest)))

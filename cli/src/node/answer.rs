@@ -6,13 +6,13 @@ use anyhow::Result;
 use etcdsnap_engine::{
     ids::ClusterId,
     internal::{
-        node::{Action, Goal, GoingBack, NewerWrites},
+        node::{GoingBack, NewerWrites},
         node_files::{Placement, Step},
     },
 };
 use serde::Serialize;
 
-use super::{Journal, PlanExecutor};
+use super::{Action, Goal, Journal, PlanExecutor};
 use crate::{
     output::{command_line, visible, wrapped},
     request::Request,

@@ -16,10 +16,6 @@ use etcdsnap_engine::{
     },
     staging::Owner,
 };
-use rustix::{
-    fs::{FlockOperation, flock},
-    io::Errno,
-};
 
 use super::owning;
 
@@ -103,9 +99,9 @@ pub fn fingerprint(node: &Node) -> Result<Vec<(PathBuf, Option<[i64; 2]>)>> {
 /// Returns whether a process has locked the db in the data dir, or `None` if that is unknown.
 pub(super) fn is_db_locked(node: &Node) -> Option<bool> {
     match File::open(node.member_dir().join("snap/db")) {
-        Ok(db) => match flock(&db, FlockOperation::NonBlockingLockShared) {
+        Ok(db) => match db.try_lock_shared() {
             Ok(()) => Some(false),
-            Err(error) => (error == Errno::WOULDBLOCK).then_some(true),
+            Err(error) => matches!(error, fs::TryLockError::WouldBlock).then_some(true),
         },
         Err(error) => (error.kind() == io::ErrorKind::NotFound).then_some(false),
     }

@@ -15,9 +15,11 @@ use etcdsnap_engine::{
     jobs::doctor::Release,
     member,
 };
-use rustix::fs::{FlockOperation, flock};
 
-use super::{NodeRequest, observe::control_plane::find_moved_manifest, pods::Pods, systemd};
+use super::{
+    NodeRequest, action::units_to_hold, observe::control_plane::find_moved_manifest, pods::Pods,
+    systemd,
+};
 use crate::{
     args::{self, Connection, Reading},
     context::Context,
@@ -83,8 +85,7 @@ impl<'c> Host<'c> {
 
     /// Returns whether another command is changing this machine.
     pub fn is_busy() -> bool {
-        File::open(LOCK)
-            .is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockShared).is_err())
+        File::open(LOCK).is_ok_and(|file| file.try_lock_shared().is_err())
     }
 
     /// Reads what the node's db and WAL show at this moment.
@@ -106,7 +107,7 @@ impl<'c> Host<'c> {
 
     /// Returns whether a hold keeps etcd or the kubelet from starting.
     pub fn is_held(&self) -> bool {
-        self.node.units().any(systemd::is_held)
+        units_to_hold(&self.node).any(systemd::is_held)
     }
 
     /// Describes the node in one line.
@@ -149,8 +150,7 @@ pub(super) fn require_root_and_lock(takes_lock: bool) -> Result<Option<File>> {
 
 fn lock() -> Result<File> {
     let file = File::options().append(true).create(true).mode(0o600).open(LOCK).context(LOCK)?;
-    let locked = flock(&file, FlockOperation::NonBlockingLockExclusive);
-    locked.map_err(|_| {
+    file.try_lock().map_err(|_| {
         anyhow!("another etcdsnap process is changing this node: wait until it has finished")
     })?;
     Ok(file)

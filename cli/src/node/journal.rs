@@ -7,15 +7,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_engine::{
-    ids::ClusterId,
-    internal::edited,
-    internal::node::{Goal, Node, Phase},
-    time::Time,
-};
+use etcdsnap_engine::{ids::ClusterId, internal::edited, internal::node::Node, time::Time};
 use serde::{Deserialize, Serialize};
 
-use super::{NodeRequest, Observation, files};
+use super::{Goal, NodeRequest, Observation, Phase, files};
 
 pub(super) const DIRECTORY: &str = "/var/lib/etcdsnap";
 const VERSION: u32 = 1;

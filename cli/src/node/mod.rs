@@ -21,6 +21,7 @@
 //! - etcd's *clients* among the static pods are the API server, the controller manager and the
 //!   scheduler.
 
+mod action;
 mod answer;
 mod console;
 mod dropped;
@@ -44,6 +45,7 @@ mod run;
 mod systemd;
 mod waiting;
 
+pub use action::{Action, Goal, Layout, Phase, Serving};
 pub use console::Console;
 pub use dropped::IgnoredDir;
 pub use files::{Staging, fingerprint};

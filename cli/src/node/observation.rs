@@ -8,14 +8,14 @@ use std::path::PathBuf;
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
     internal::{
-        node::{Data, Founding, LastRestore, Layout, OldDir, Voter},
+        node::{Data, Founding, LastRestore, OldDir, Voter},
         receive::Reading,
         url::HostPort,
     },
 };
 use serde::{Deserialize, Serialize};
 
-use super::{IgnoredDir, Journal};
+use super::{IgnoredDir, Journal, Layout};
 pub use super::{process_exit::ProcessExit, refusal::LastRefusal};
 use crate::live::{PeerPort, ProbeError};
 

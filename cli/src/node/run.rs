@@ -7,14 +7,14 @@ use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
     internal::{
-        node::{Action, Goal, GoingBack, Kubelet, NewerWrites, Phase},
+        node::{GoingBack, Kubelet, NewerWrites},
         node_files::Placement,
     },
     progress::Progress as _,
 };
 
 use super::{
-    Console, Host, dropped, failure, files,
+    Action, Console, Goal, Host, Phase, dropped, failure, files,
     open_db::{OpenDb, move_copies_aside, return_db},
     placing,
     plan::NodePlan,
@@ -81,16 +81,16 @@ impl<'h> PlanExecutor<'h> {
         self.placement.inspect(|it| placing::show(self.console, it));
         self.console.say("plan:", "");
         for (number, action) in (1..).zip(&self.plan.actions) {
-            self.console.say(&format!("{number:3}. "), &self.intent(action)?);
+            self.console.say(&format!("{number:3}. "), &self.intent(action));
         }
         self.shown_actions.clone_from(&self.plan.actions);
         if self.console.is_dry_run { Ok(()) } else { self.console.ask() }
     }
 
-    /// Returns the line of the plan for `action`. An unknown action fails here, before the prompt.
-    fn intent(&self, action: &Action) -> Result<String> {
+    /// Returns the line of the plan for `action`.
+    fn intent(&self, action: &Action) -> String {
         let member = self.host.node.member_dir();
-        Ok(match action {
+        match action {
             Action::Hold(unit) => hold_intent(unit),
             Action::StopContainers => {
                 "stop the control plane containers (workloads keep running)".to_owned()
@@ -126,8 +126,7 @@ impl<'h> PlanExecutor<'h> {
                 "restart the kubelet and etcd's clients (etcd keeps running)".to_owned()
             }
             Action::CheckControlPlane => "check that the whole control plane is running".to_owned(),
-            other => return Err(anyhow!("etcdsnap cannot do {other:?}")),
-        })
+        }
     }
 
     fn describe_removals(&self) -> String {
@@ -203,7 +202,7 @@ impl<'h> PlanExecutor<'h> {
 
     /// Returns the line of the plan for the action that is under way.
     fn current_intent(&self) -> Option<String> {
-        self.intent(self.plan.actions.get(self.done_count)?).ok()
+        self.plan.actions.get(self.done_count).map(|action| self.intent(action))
     }
 
     /// Prints the `outcome` of the current action, and counts it as done. The action is identified
@@ -373,7 +372,7 @@ impl<'h> PlanExecutor<'h> {
                 self.plan.warnings.extend(unchecked.iter().cloned());
                 if unchecked.is_empty() { DONE.to_owned() } else { unchecked.join("; ") }
             }
-            _ => return Err(anyhow!("this command cannot {}", self.intent(action)?)),
+            _ => return Err(anyhow!("this command cannot {}", self.intent(action))),
         })
     }
 

@@ -203,7 +203,7 @@ impl LongText {
         let head = json(head).unwrap_or_default();
         let head = head.trim_end();
         // The object stays open until `finish` closes it.
-        Self::new(Frame::List(name), head.strip_suffix('}').unwrap_or(head))
+        Self::new(Frame::List(name), head.trim_suffix('}'))
     }
 
     /// Returns the whole answer, with `tail` after the pieces: either more lines, or an object

@@ -69,7 +69,7 @@ impl Client {
         let token = ["token", "authorization"].iter().find_map(|name| call.headers().get(*name));
         // A token that is not text becomes empty, which matches no user.
         let token = token.map(|token| token.to_str().unwrap_or_default());
-        let token = token.map(|token| token.strip_prefix("Bearer ").unwrap_or(token).to_owned());
+        let token = token.map(|token| token.trim_prefix("Bearer ").to_owned());
         Self { api, path, peer, token }
     }
 

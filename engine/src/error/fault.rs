@@ -5,11 +5,9 @@ use std::{io, iter::successors};
 use crate::{
     base::{os::SystemFault, source, staging::SpaceError},
     error::{Cause, Error},
-    forensics::redact,
     input::{archive, member, replay},
     keyspace::{mvcc, rewrite, snapshot},
     recovery::{diagnose, restore},
-    serve,
 };
 
 type AnyError = dyn std::error::Error + 'static;
@@ -63,16 +61,24 @@ fn wrapped_error(error: &AnyError) -> Option<&AnyError> {
             })+
         }};
     }
-    unwrap_variants!(Cause: Source, Archive, KeySpace, NotReplayed, Api, Snapshot, Restore);
-    unwrap_variants!(Cause: Rewrite, Redact, Against, Space, Sink, Server);
+    unwrap_variants!(Cause: Source, Archive, KeySpace, NotReplayed, Snapshot, Restore);
+    unwrap_variants!(Cause: Rewrite, Against, Space, Sink, Server);
     unwrap_variants!(archive::Error: Io, Store);
     unwrap_variants!(diagnose::AgainstError: KeySpace);
-    unwrap_variants!(redact::Error: Source, Space);
     unwrap_variants!(replay::Error: KeySpace);
     unwrap_variants!(restore::Error: KeySpace, Rewrite, Space);
     unwrap_variants!(rewrite::Error: KeySpace);
-    unwrap_variants!(serve::Error: Damaged, Changes);
     unwrap_variants!(snapshot::Error: KeySpace, Rewrite, Space);
+    #[cfg(feature = "forensics")]
+    {
+        unwrap_variants!(Cause: Redact);
+        unwrap_variants!(crate::forensics::redact::Error: Source, Space);
+    }
+    #[cfg(feature = "serve")]
+    {
+        unwrap_variants!(Cause: Api);
+        unwrap_variants!(crate::serve::Error: Damaged, Changes);
+    }
     if let Some(error) = error.downcast_ref::<Error>() {
         return Some(error.cause());
     }
@@ -90,7 +96,11 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::base::{os::FlattenedError, staging::IoError};
+    use crate::{
+        base::{os::FlattenedError, staging::IoError},
+        forensics::redact,
+        serve,
+    };
 
     fn fault(cause: impl Into<Cause>) -> Option<SystemFault> {
         SystemFault::of(&Error::new(cause))

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::{Cause, Error, fault::causes};
-use crate::{base::os::SystemFault, input::archive, keyspace::mvcc, serve};
+use super::{Error, fault::causes};
+use crate::{base::os::SystemFault, input::archive, keyspace::mvcc};
 
 impl Error {
     /// Returns whether a file, a directory or an object does not exist. An absent key is not an
@@ -28,8 +28,11 @@ impl Error {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_compacted(&self) -> bool {
+        #[cfg(feature = "serve")]
+        if matches!(self.cause(), super::Cause::Api(crate::serve::Error::Compacted)) {
+            return true;
+        }
         matches!(self.key_space_error(), Some(mvcc::Error::Compacted { .. }))
-            || matches!(self.cause(), Cause::Api(serve::Error::Compacted))
     }
 
     /// Returns whether the requested revision is later than the last one of the input.
@@ -41,8 +44,11 @@ impl Error {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn is_future_revision(&self) -> bool {
+        #[cfg(feature = "serve")]
+        if matches!(self.cause(), super::Cause::Api(crate::serve::Error::Future)) {
+            return true;
+        }
         matches!(self.key_space_error(), Some(mvcc::Error::Future { .. }))
-            || matches!(self.cause(), Cause::Api(serve::Error::Future))
     }
 
     /// Returns whether the job could not load, map or decompress a file for lack of memory. The

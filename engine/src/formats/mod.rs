@@ -4,7 +4,6 @@
 pub mod bolt;
 pub(crate) mod magic;
 pub mod pb;
-#[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects have such fields"))]
 pub(crate) mod protobuf;
 pub mod snapfile;
 pub(crate) mod v2tree;

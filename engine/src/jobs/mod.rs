@@ -31,6 +31,7 @@
 //! the shortest job.
 
 mod backup;
+#[cfg(feature = "salvage")]
 mod forensics;
 mod inspect;
 #[cfg(feature = "kube")]
@@ -39,30 +40,37 @@ pub(crate) mod kv;
 pub(crate) mod reader;
 mod reading;
 mod recovery;
+#[cfg(feature = "forensics")]
 pub mod report;
 #[cfg(feature = "search")]
 mod search;
+#[cfg(feature = "serve")]
 pub mod serve;
 mod undo;
 pub(crate) mod writing;
 
-pub use crate::input::wal_changes::{CoveredRange, GapCause, HistoryGap};
+pub use crate::input::wal_changes::{Branch, CoveredRange, GapCause, HistoryGap, Outcome};
 use crate::keyspace::mvcc::KeyName;
 #[cfg(feature = "kube")]
 pub(crate) use backup::node_files;
 pub use backup::{compact, convert, defrag, list, moments, prune, save, verify, verify_many};
 pub(crate) use backup::{metrics, receive};
-pub use forensics::{carve, pages, redact, salvage, wal, what_happened};
+#[cfg(feature = "salvage")]
+pub use forensics::{carve, salvage};
+#[cfg(feature = "forensics")]
+pub use forensics::{pages, redact, wal, what_happened};
 pub use inspect::{
     alarms, at, auth, check, diff, export_v2, hashkv, history, info, keys, leases, log, members,
     status, top,
 };
+#[cfg(all(feature = "kube", feature = "salvage"))]
+pub use kubernetes::kube_deleted;
 #[cfg(feature = "kube")]
 pub use kubernetes::kube_read::Closed;
 #[cfg(feature = "kube")]
 pub use kubernetes::{
-    kube, kube_access, kube_audit, kube_certs, kube_check, kube_deleted, kube_diff,
-    kube_encryption, kube_history, kube_top,
+    kube, kube_access, kube_audit, kube_certs, kube_check, kube_diff, kube_encryption,
+    kube_history, kube_top,
 };
 pub use reading::ask::{Answered, ask};
 pub use reading::change::{Change, ChangeType, FromWal, Record};
@@ -73,16 +81,23 @@ pub use reading::past::WalPeriod;
 pub use reading::secrets::ShownValues;
 pub use reading::sink::{Long, Sink};
 pub use reading::state::{StateRead, Topic};
-pub use reading::wording::{PlainWords, Words};
-#[cfg(feature = "kube")]
+#[cfg(all(feature = "kube", feature = "recovery"))]
 pub(crate) use recovery::node;
 pub(crate) use recovery::rehearsal;
+pub use recovery::restore;
 #[cfg(feature = "kube")]
 pub use recovery::restore_nodes;
-pub use recovery::{doctor, recover, repair_membership, restore};
+#[cfg(feature = "recovery")]
+pub use recovery::{
+    doctor, recover, repair_membership,
+    wording::{PlainWords, Words},
+};
 #[cfg(feature = "search")]
 pub use search::{find, trace};
-pub use undo::{archive, deletion, put_back};
+#[cfg(feature = "archiver")]
+pub use undo::archive;
+#[cfg(feature = "forensics")]
+pub use undo::{deletion, put_back};
 pub use writing::{KeepReason, KeptBackup, Output, Packed, Packing, Planned, Removed};
 
 use reading::ask::{ask_about_few, ask_without_decompressing, require_non_negative_revision};

@@ -289,11 +289,6 @@ impl<'p> Reader<'p> {
         fn alarms() -> alarms::Alarms = alarms::alarms(Options::default());
         /// Returns the users and roles.
         fn auth() -> auth::Auth = auth::auth(Options::default());
-        /// Returns the buckets of the db file and their sizes.
-        fn buckets() -> pages::Buckets = pages::buckets(Options::default());
-        /// Returns the records that are still in the db file, but are not part of its database.
-        fn carve(options: &carve::Options) -> Vec<carve::Carved> =
-            carve::carve(options, reading; identity, Vec::new).sink;
         /// Returns the keys of the v2 API.
         fn export_v2() -> Vec<export_v2::V2Entry> =
             export_v2::export_v2(Options::default(); identity, |_| Vec::new()).sink;
@@ -308,11 +303,28 @@ impl<'p> Reader<'p> {
             kube::objects_of(options, reading; resource).sink;
         /// Reports which Kubernetes resources use the most space.
         fn kube_top(options: &kube_top::Options) -> kube_top::Top = kube_top::top(options, objects.reading);
-        /// Returns the deleted Kubernetes objects that the files still have.
-        fn kube_deleted(options: &kube_deleted::Options) -> Vec<kube_deleted::Deleted> =
-            kube_deleted::deleted(options, objects.reading; identity, |_| Vec::new()).sink;
         /// Reports how Kubernetes objects changed.
         fn kube_history(options: &kube_history::Options) -> kube_history::History<Vec<kube_history::Version>> =
             kube_history::history(options, objects.reading; identity, |_| Vec::new());
+    }
+
+    #[cfg(feature = "forensics")]
+    job_methods! {
+        /// Returns the buckets of the db file and their sizes.
+        fn buckets() -> pages::Buckets = pages::buckets(Options::default());
+    }
+
+    #[cfg(feature = "salvage")]
+    job_methods! {
+        /// Returns the records that are still in the db file, but are not part of its database.
+        fn carve(options: &carve::Options) -> Vec<carve::Carved> =
+            carve::carve(options, reading; identity, Vec::new).sink;
+    }
+
+    #[cfg(all(feature = "kube", feature = "salvage"))]
+    job_methods! {
+        /// Returns the deleted Kubernetes objects that the files still have.
+        fn kube_deleted(options: &kube_deleted::Options) -> Vec<kube_deleted::Deleted> =
+            kube_deleted::deleted(options, objects.reading; identity, |_| Vec::new()).sink;
     }
 }

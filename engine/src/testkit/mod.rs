@@ -70,6 +70,7 @@ pub mod restore {
     }
 }
 
+#[cfg(feature = "salvage")]
 pub mod salvage {
     pub use crate::forensics::salvage::{doubtful, is_continued_by};
 }

@@ -1,18 +1,17 @@
 //! Guards against modules that use others above them. Otherwise no module could be understood alone.
 //!
-//! Compares the source code with the picture of the layers and the table of modules in `ARCHITECTURE.md`.
+//! Compares the source code with the picture of the layers in `ARCHITECTURE.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
 };
 
-use crate::paths::{modules_used, rooms_used, sources, table};
+use crate::paths::{modules_used, rooms_used, sources};
 
 const ARCHITECTURE: &str = include_str!("../../ARCHITECTURE.md");
 /// Modules that only exist for the unit tests, all of which may use them.
 const TEST_SUPPORT: [&str; 2] = ["cpu_time", "sweep"];
-const HEADER: &str = "| module | purpose |";
 
 /// The folders in the picture, the lowest first, each with its modules. One without modules is a module itself.
 fn folders() -> Vec<(String, Vec<String>)> {
@@ -23,11 +22,6 @@ fn folders() -> Vec<(String, Vec<String>)> {
         (folder.to_owned(), words.map(str::to_owned).collect())
     });
     rows.collect()
-}
-
-/// The module of a file, as the table names it. The file that lists the modules of a folder has none.
-fn room(path: &[String]) -> Option<&String> {
-    path.get(usize::from(!["serve", "error", "jobs"].contains(&path[0].as_str())))
 }
 
 #[test]
@@ -57,6 +51,35 @@ fn the_picture_has_every_folder_and_module_and_no_folder_uses_a_later_one() {
     assert_eq!(pairs.collect::<BTreeSet<_>>(), exist);
 }
 
+/// The names that `jobs` imports from its folders, each with that folder. Without them, a folder could reach a later one
+/// as `jobs::doctor`.
+fn reexports_of_jobs() -> Vec<(String, String)> {
+    let lines = include_str!("../../src/jobs/mod.rs").lines();
+    let code = String::from_iter(lines.filter(|line| !line.starts_with("//")));
+    let mut found = Vec::new();
+    for statement in code.split(';') {
+        let Some((folder, names)) =
+            statement.split_once("use ").and_then(|it| it.1.split_once("::"))
+        else {
+            continue;
+        };
+        let names = names.split(|c: char| !c.is_alphanumeric() && c != '_');
+        found.extend(names.map(|name| (name.to_owned(), folder.to_owned())));
+    }
+    found
+}
+
+#[test]
+fn a_reexport_counts_as_a_use_of_its_folder() {
+    let module = ["jobs", "reading", "ask"].map(str::to_owned);
+    let used = |code| Vec::from_iter(used_by(code, &module));
+    assert_eq!(
+        used("use crate::jobs::{Input, doctor::Task};"),
+        ["jobs::reading", "jobs::recovery"]
+    );
+    assert_eq!(used("use super::super::what_happened::Event;"), ["jobs::forensics"]);
+}
+
 /// The modules of the picture that `code` uses. The code is in the file of `module`.
 fn used_by(code: &str, module: &[String]) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
@@ -65,6 +88,10 @@ fn used_by(code: &str, module: &[String]) -> BTreeSet<String> {
         if folder == module[0] {
             // Paths with `super` reach the modules of the same layer. Those from the root name layers.
             named.extend(&rooms_used(code, module.len() - 1) - &rooms_used(code, module.len()));
+        }
+        if folder == "jobs" {
+            let homes = reexports_of_jobs().into_iter().filter(|(name, _)| named.contains(name));
+            named.extend(Vec::from_iter(homes.map(|(_, home)| home)));
         }
         used.extend(
             modules.iter().filter(|it| named.contains(*it)).map(|it| format!("{folder}::{it}")),
@@ -84,14 +111,6 @@ fn no_module_uses_a_later_one_of_its_layer() {
         let wrong = later.find(|it| used.contains(&format!("{layer}::{it}")));
         assert_eq!(wrong, None, "{}", path.display());
     }
-}
-
-#[test]
-fn the_table_describes_every_module() {
-    let named = BTreeSet::from_iter(table(ARCHITECTURE, HEADER).into_iter().map(|(room, _)| room));
-    let exist: BTreeSet<_> =
-        sources().iter().filter_map(|(module, _)| room(module).cloned()).collect();
-    assert_eq!(named, exist);
 }
 
 /// The modules of the picture that the files below `prefix` use.

@@ -70,7 +70,7 @@ fn no_output_depends_on_the_number_of_threads() {
             html::read(&paths, &reading, None, SystemTime::UNIX_EPOCH, &Silent, &Plain).unwrap();
         let file_digest = Digest::of(&fs::read(&input).unwrap()).to_string();
         assert_eq!(report.parts[0].read.as_ref().unwrap().sha256, file_digest);
-        (of_salvage, of_redact, html::page(&report))
+        (of_salvage, of_redact, html::page(&report, &|_| None))
     };
 
     let db = db();

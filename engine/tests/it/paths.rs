@@ -9,24 +9,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Parses the table that begins with `header`. Returns each module and the modules that it may use, in the order of
-/// the rows.
-pub fn table(text: &str, header: &str) -> Vec<(String, BTreeSet<String>)> {
-    let mut rows = Vec::new();
-    let lines = text.lines().skip_while(|line| !line.starts_with(header)).skip(2);
-    for line in lines.take_while(|line| line.starts_with('|')) {
-        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        let used: BTreeSet<String> =
-            words(cells[2]).into_iter().filter(|word| word != "nothing").collect();
-        rows.extend(words(cells[1]).into_iter().map(|room| (room, used.clone())));
-    }
-    rows
-}
-
-fn words(cell: &str) -> Vec<String> {
-    cell.split(',').map(|word| word.trim().trim_matches('`').to_owned()).collect()
-}
-
 /// Returns every source file of this crate except its root and the lists of exports: the names of its module, and its path.
 pub fn sources() -> Vec<(Vec<String>, PathBuf)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

@@ -41,9 +41,9 @@ fn unreadable_inputs_are_reported_and_paths_are_escaped() {
     assert_eq!(answer["members"][1]["verdict"], "unreadable");
     assert!(answer["members"][1]["error"].as_str().is_some_and(|error| !error.is_empty()));
     assert_eq!(both.parts[1].path, Path::new("/nothing/here"));
-    for page in [html::page(&one), html::page(&both)] {
+    for page in [html::page(&one, &|_| None), html::page(&both, &|_| None)] {
         assert!(page.contains(r"&lt;i&gt;gpj.\u{202e}bd"));
         assert!(!page.contains("<i>gpj") && !page.contains('\u{202e}'));
     }
-    assert!(html::page(&both).contains("Not read"));
+    assert!(html::page(&both, &|_| None).contains("Not read"));
 }

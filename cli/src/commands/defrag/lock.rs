@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{Error, datadir::MemberFiles, internal::datadir, progress::Progress};
-use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+use rustix::fs::{Mode, OFlags};
 
 const STOP_ETCD: &str = "Stop etcd first, or defragment the running member with `etcdctl defrag`";
 /// How long to wait between two attempts to take the lock.
@@ -109,9 +109,9 @@ pub fn open(path: &Path) -> io::Result<File> {
 
 /// Takes the lock that bbolt takes. Returns `false` if another process has it.
 pub fn try_lock(file: &File) -> io::Result<bool> {
-    match flock(file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(true),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+        Err(fs::TryLockError::WouldBlock) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }

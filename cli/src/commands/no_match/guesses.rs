@@ -180,7 +180,7 @@ impl Guesses {
 
 /// Reads the `parts` of a key as a resource in one of kubectl's spellings, followed by names.
 fn objects_pattern(parts: &[&str]) -> Option<Pattern> {
-    let (resource, names) = parts.strip_prefix(&["registry"]).unwrap_or(parts).split_first()?;
+    let (resource, names) = parts.trim_prefix(&["registry"]).split_first()?;
     let resources = Resources::default();
     let resource = resources.named(resource).ok()?.resource;
     Some(Pattern::Objects {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     finding::counted,
-    internal::node::{Action, Node, OldDir, Order},
+    internal::node::{Node, OldDir, Order},
 };
 
 use super::{
@@ -21,7 +21,7 @@ use crate::{
     context::Context,
     exit::Answer,
     node::{
-        Console, Host, Observation, OldWrites, PlanExecutor, Staging, Verb, fingerprint,
+        Action, Console, Host, Observation, OldWrites, PlanExecutor, Staging, Verb, fingerprint,
         observation::LastRefusal,
         observe,
         plan::{
@@ -215,8 +215,12 @@ impl ApplyCommand<'_> {
             // The backup of another cluster must not lead to advice about that cluster's nodes.
             let other_voters =
                 if facts.lists_this_node { facts.other_voters.clone() } else { Vec::new() };
-            LastRefusal { message: refusal.message.clone(), other_voters, ..LastRefusal::default() }
-                .store(self.host, observation);
+            LastRefusal {
+                message: refusal.message.clone(),
+                other_voters,
+                ..LastRefusal::default()
+            }
+            .store(self.host, observation);
         }
         Ok(assessment?)
     }
@@ -262,8 +266,12 @@ impl ApplyCommand<'_> {
 
         self.console.show_choices(&choices);
         let Some(command) = next else { return anyhow::Error::msg(message) };
-        LastRefusal { message: format!("{message}: `{command}`"), choices, ..LastRefusal::default() }
-            .store(host, observation);
+        LastRefusal {
+            message: format!("{message}: `{command}`"),
+            choices,
+            ..LastRefusal::default()
+        }
+        .store(host, observation);
         Next { message, command }.into()
     }
 

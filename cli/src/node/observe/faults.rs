@@ -24,6 +24,7 @@ use crate::{
     exit::{engine_sentence, sentence},
     node::{
         Host, Staging,
+        action::units_to_hold,
         observation::{Fault, FaultKind, Observation},
         owning,
         requests::Verb,
@@ -101,7 +102,7 @@ pub(super) fn find_all(host: &Host<'_>, observation: &Observation) -> Vec<Fault>
         break;
     }
 
-    for error in node.units().filter_map(|unit| systemd::require(unit).err()) {
+    for error in units_to_hold(node).filter_map(|unit| systemd::require(unit).err()) {
         add(FaultKind::UnitCannotStart, sentence(&error), None);
     }
 

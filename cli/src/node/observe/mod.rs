@@ -20,13 +20,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
-    internal::{
-        edited::read_text,
-        node::{Goal, Node, Phase},
-        proc::Process,
-        shell,
-        url::HostPort,
-    },
+    internal::{edited::read_text, node::Node, proc::Process, shell, url::HostPort},
     time::Time,
 };
 
@@ -43,6 +37,7 @@ use super::{
     retry, systemd,
     waiting::reason,
 };
+use crate::node::{Goal, Layout, Phase};
 
 /// The variable that names a directory for a copy of each observation.
 const RECORD_DIR_VARIABLE: &str = "ETCDSNAP_OBSERVATIONS";
@@ -190,7 +185,7 @@ fn settings(node: &Node) -> NodeSettings {
         wal_dir: node.log_dir(),
         staging_dir: node.staging_dir(),
         dir_for_old_data: node.aside_dir(),
-        layout: node.layout(),
+        layout: Layout::of(node),
         etcd_version: node.release.map(|it| it.to_string()),
         quota_bytes: node.quota_bytes,
         serves_kubernetes,

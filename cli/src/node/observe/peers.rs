@@ -3,7 +3,7 @@
 
 use std::{slice, thread, time::Duration};
 
-use etcdsnap_engine::internal::node::{Goal, Phase, Voter};
+use etcdsnap_engine::internal::node::Voter;
 
 use super::{
     callers::{callers, is_related},
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     live::{PeerPort, ServerKind},
     node::{
-        Host,
+        Goal, Host, Phase,
         members::with_host,
         observation::{
             ListedMember, Observation, Peer, PeerDiscovery, Probed, Reply, have_common_url,

@@ -9,7 +9,7 @@ use etcdsnap_engine::{
     internal::{
         archive::is_url,
         datadir::raft_identity,
-        node::{Data, Phase, content_of},
+        node::{Data, content_of},
     },
     jobs::{
         PlainWords, Words,
@@ -22,7 +22,7 @@ use super::busy_files;
 use crate::{
     exit::engine_sentence,
     node::{
-        Host, Staging, dropped,
+        Host, Phase, Staging, dropped,
         observation::{
             ClusterRevision, FileDiagnosis, InputFacts, Observation, Probed, ServedDb,
             UnfinishedSwap,

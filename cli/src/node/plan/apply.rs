@@ -1,14 +1,12 @@
 //! Plans `--apply`, which makes this node a cluster of its own.
 
-use etcdsnap_engine::internal::node::Goal;
-
 use super::{
     facts::join_with_commas,
     start::plan_data_dir_swap,
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    Journal, NodeRequest, Observation,
+    Goal, Journal, NodeRequest, Observation,
     observation::{Peer, PeerDiscovery},
 };
 

@@ -1,13 +1,13 @@
 //! Decides whether the last journal still counts, and which request resumes it.
 
-use etcdsnap_engine::{internal::node::Goal, time::Time};
+use etcdsnap_engine::time::Time;
 
 use super::{
     facts::EMPTY_CLUSTER_REVISION,
     types::{PlanRefusal, RefusalKind},
 };
 use crate::{
-    node::{Journal, NodeRequest, Observation, Verb},
+    node::{Goal, Journal, NodeRequest, Observation, Verb},
     request::Request,
 };
 

@@ -1,7 +1,5 @@
 //! Checks what surrounds etcd: the machine, earlier commands, the cluster and Kubernetes.
 
-use etcdsnap_engine::internal::node::Goal;
-
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
@@ -10,7 +8,7 @@ use super::{
     types::NextStep,
 };
 use crate::node::{
-    Journal,
+    Goal, Journal,
     observation::{ControlPlaneTrouble, ControlPlaneTroubleKind, FaultKind, Probed},
 };
 

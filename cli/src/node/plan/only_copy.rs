@@ -6,11 +6,11 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdsnap_engine::internal::{node::Action, shell};
+use etcdsnap_engine::internal::shell;
 
 use super::types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind};
 use crate::node::{
-    NodeRequest, Observation, Verb,
+    Action, NodeRequest, Observation, Verb,
     observation::{MemberStatus, Place, ServedDb},
 };
 

@@ -1,7 +1,5 @@
 //! Chooses the plan for a request, and applies the guards that all plans share.
 
-use etcdsnap_engine::internal::node::{Action, Goal};
-
 use super::{
     apply,
     journal_status::JournalStatus,
@@ -9,7 +7,7 @@ use super::{
     types::{NextStep, NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    Journal, NodeRequest, Observation, Verb,
+    Action, Goal, Journal, NodeRequest, Observation, Verb,
     observation::{ControlPlaneTroubleKind, FaultKind, Peer},
 };
 

@@ -1,9 +1,6 @@
 //! Plans `node rejoin`, and checks that the cluster would take this node back.
 
-use etcdsnap_engine::{
-    finding::counted,
-    internal::node::{Goal, Serving},
-};
+use etcdsnap_engine::finding::counted;
 
 use super::{
     facts::{ServingPeer, is_quorum, join_with_commas, version_numbers},
@@ -12,7 +9,7 @@ use super::{
     types::{MemberToRemove, NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    Journal, NodeRequest, Observation,
+    Goal, Journal, NodeRequest, Observation, Serving,
     observation::{ListedMember, MemberStatus, Peer, PeerDiscovery, Probed, host_of},
 };
 

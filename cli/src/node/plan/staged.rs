@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::{internal::node::{Relation, Voter}, jobs::doctor::Line};
+use etcdsnap_engine::{
+    internal::node::{Relation, Voter},
+    jobs::doctor::Line,
+};
 
 use super::{
     apply::require_others_stopped_flag,
@@ -10,7 +13,10 @@ use super::{
     only_copy::save_step,
     types::{PlanRefusal, RefusalKind},
 };
-use crate::node::{IgnoredDir, NodeRequest, Observation, Verb, observation::{DirComparison, name_of}};
+use crate::node::{
+    IgnoredDir, NodeRequest, Observation, Verb,
+    observation::{DirComparison, name_of},
+};
 
 pub const KEY_FILE_MISMATCH: &str = "this node's CA or key files do not match the data being restored, so nothing was changed. Restore the matching files (with `restore --node-files`, if a backup includes them), or add --accept-loss";
 

@@ -1,9 +1,6 @@
 //! Plans `node stop` and `node start`.
 
-use etcdsnap_engine::{
-    ids::ClusterId,
-    internal::node::{Action, Goal, Phase},
-};
+use etcdsnap_engine::ids::ClusterId;
 
 use super::{
     facts::join_with_commas,
@@ -11,7 +8,7 @@ use super::{
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    IgnoredDir, Journal, NodeRequest, Observation,
+    Action, Goal, IgnoredDir, Journal, NodeRequest, Observation, Phase,
     observation::{ClusterRevision, ControlPlaneTroubleKind, FaultKind, PeerDiscovery, Probed},
 };
 

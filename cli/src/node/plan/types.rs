@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdsnap_engine::{ids::MemberId, internal::node::Action};
+use etcdsnap_engine::ids::MemberId;
 
 use crate::{
-    node::{IgnoredDir, Journal, observation::FaultKind},
+    node::{Action, IgnoredDir, Journal, observation::FaultKind},
     request::Request,
     suggest::Next,
 };

@@ -6,10 +6,28 @@ use std::{
     fs,
 };
 
-use crate::support::paths::{modules_used, rooms_used, sources, table};
+use crate::support::paths::{modules_used, rooms_used, sources};
 
 const ARCHITECTURE: &str = include_str!("../../../../engine/ARCHITECTURE.md");
 const HEADER: &str = "| module of the program | may use |";
+
+/// Parses the table that begins with `header`. Returns each module and the modules that it may use, in the order of
+/// the rows.
+fn table(text: &str, header: &str) -> Vec<(String, BTreeSet<String>)> {
+    let mut rows = Vec::new();
+    let lines = text.lines().skip_while(|line| !line.starts_with(header)).skip(2);
+    for line in lines.take_while(|line| line.starts_with('|')) {
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        let used: BTreeSet<String> =
+            words(cells[2]).into_iter().filter(|word| word != "nothing").collect();
+        rows.extend(words(cells[1]).into_iter().map(|room| (room, used.clone())));
+    }
+    rows
+}
+
+fn words(cell: &str) -> Vec<String> {
+    cell.split(',').map(|word| word.trim().trim_matches('`').to_owned()).collect()
+}
 
 /// Modules of the engine that know file formats.
 const FORMATS: [&str; 4] = ["bolt", "replay", "schema", "wal"];

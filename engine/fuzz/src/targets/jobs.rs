@@ -143,7 +143,7 @@ fn read(path: &Path) {
     json(jobs::doctor::doctor(paths, &[], reading, &Silent, &Plain).ok());
     let report =
         jobs::report::html::read(paths, reading, None, SystemTime::UNIX_EPOCH, &Silent, &Plain);
-    let _page = report.map(|report| jobs::report::html::page(&report));
+    let _page = report.map(|report| jobs::report::html::page(&report, &|_| None));
 }
 
 fn write(path: &Path, out: &Path) {

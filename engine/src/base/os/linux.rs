@@ -227,11 +227,6 @@ pub fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(fs::syncfs(file)?)
 }
 
-/// Takes an exclusive lock, without waiting for it.
-pub fn try_lock(file: &File) -> io::Result<()> {
-    Ok(fs::flock(file, fs::FlockOperation::NonBlockingLockExclusive)?)
-}
-
 /// Creates a symbolic link at `path`.
 #[cfg(feature = "kube")]
 pub fn symlink(target: &Path, path: &Path) -> io::Result<()> {

@@ -116,10 +116,6 @@ pub fn punch(_: &File, _: Range<u64>) -> io::Result<()> {
     Err(unsupported())
 }
 
-pub fn try_lock(_: &File) -> io::Result<()> {
-    Err(unsupported())
-}
-
 pub fn set_mode(_: &File, _: u32) -> io::Result<()> {
     Err(unsupported())
 }

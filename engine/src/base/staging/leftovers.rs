@@ -4,14 +4,13 @@
 //! between closing and reopening it. The process id in the name covers these moments.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use rustix::{
-    fs::{FlockOperation, flock},
     io::Errno,
     process::{Flock, FlockType, fcntl_getlk},
 };
@@ -21,10 +20,10 @@ use crate::base::os;
 
 /// Locks a temporary file or directory, and retries for a moment if the lock is taken. A failure is
 /// ignored: without the lock, other runs merely cannot tell the file from leftovers.
-pub(super) fn lock_temporary(file: &File, operation: FlockOperation) {
+pub(super) fn lock_temporary(file: &File, try_lock: fn(&File) -> Result<(), TryLockError>) {
     const ATTEMPTS: usize = 20;
     for _ in 0..ATTEMPTS {
-        if flock(file, operation) != Err(Errno::WOULDBLOCK) {
+        if !matches!(try_lock(file), Err(TryLockError::WouldBlock)) {
             return;
         }
         // Another run is testing the lock, or a network share has not yet released that of the
@@ -67,10 +66,12 @@ fn is_claimed(path: &Path) -> io::Result<bool> {
         return Ok(true);
     }
     let file = os::open_input(path)?;
-    Ok(match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    Ok(match file.try_lock() {
         Ok(()) => false,
         // NFS grants an exclusive lock only to writers, so query the locks of others instead.
-        Err(Errno::BADF) => fcntl_getlk(&file, &Flock::from(FlockType::WriteLock))?.is_some(),
+        Err(TryLockError::Error(error)) if Errno::from_io_error(&error) == Some(Errno::BADF) => {
+            fcntl_getlk(&file, &Flock::from(FlockType::WriteLock))?.is_some()
+        }
         Err(_) => true,
     })
 }

@@ -7,10 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::{
-    fs::{FlockOperation, RenameFlags},
-    io::Errno,
-};
+use rustix::{fs::RenameFlags, io::Errno};
 
 use super::{
     FileStamp, IoError, Refusal, Target, TargetError, leftovers::lock_temporary, names::TEMP_INFIX,
@@ -100,7 +97,7 @@ impl Stage {
             let path = temporary_path(target, number);
             match create(&path) {
                 Ok(handle) => {
-                    lock_temporary(&handle, FlockOperation::NonBlockingLockExclusive);
+                    lock_temporary(&handle, File::try_lock);
                     let (temporary, target) =
                         (Temporary { path, is_renamed: false }, target.to_path_buf());
                     return Ok(Self { handle, temporary, target, replaces: false, state });
@@ -155,7 +152,7 @@ impl Stage {
         sync_and_close(handle, path)?;
 
         let handle = File::open(path).map_err(IoError::at("read back", path))?;
-        lock_temporary(&handle, FlockOperation::NonBlockingLockShared);
+        lock_temporary(&handle, File::try_lock_shared);
         let stored_bytes = handle.metadata().map_err(IoError::at("read back", path))?.len();
         if stored_bytes != written_bytes {
             let message = format!(
@@ -223,7 +220,7 @@ impl Stage {
             .map_err(IoError::at("rename into place", &self.target))?;
         self.temporary.is_renamed = true;
         // Unlock explicitly, because a duplicate of the handle would keep the lock.
-        let _ = rustix::fs::flock(&self.handle, FlockOperation::NonBlockingUnlock);
+        let _ = self.handle.unlock();
         sync_entries(parent(&self.target), Some(&self.handle))
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::base::{
-    os::{self, MetadataExt as _},
+    os::MetadataExt as _,
     progress::{Interrupted, Progress},
 };
 
@@ -50,7 +50,7 @@ pub(crate) fn lock_directory(
     let Ok(handle) = File::open(directory) else { return Ok(None) };
     let began = Instant::now();
     loop {
-        match os::try_lock(&handle) {
+        match handle.try_lock().map_err(io::Error::from) {
             Ok(()) => return Ok(Some(handle)),
             Err(error)
                 if error.kind() == io::ErrorKind::WouldBlock && began.elapsed() < LOCK_TIMEOUT =>

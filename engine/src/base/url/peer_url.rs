@@ -262,7 +262,7 @@ fn decode_host(host: &str) -> Result<Vec<u8>, UrlReason> {
 
     let (address, port) = host.rsplit_once(']').ok_or(UrlReason::Bracket)?;
     check_port(port)?;
-    let address = address.strip_prefix('[').unwrap_or(address);
+    let address = address.trim_prefix('[');
     // "%25" starts the zone of a link-local address, for which other rules apply.
     let (address, zone) = address.split_at(address.find("%25").unwrap_or(address.len()));
     let mut literal = escape::unescape(address, Part::Host)?;

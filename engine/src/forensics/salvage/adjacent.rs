@@ -31,8 +31,7 @@ impl AdjacentPairs {
             |page: PageId| main_tree.is_some_and(|main_tree| main_tree.reached.contains(page));
 
         let mut pairs = Vec::new();
-        for (index, pair) in tree.leaves.windows(2).enumerate() {
-            let [before, after] = *pair else { continue };
+        for (index, &[before, after]) in tree.leaves.array_windows().enumerate() {
             if is_shared(before) && is_shared(after) || has_gap_before(index + 1) {
                 continue;
             }

@@ -91,7 +91,7 @@ pub(super) fn data_dir(member: &str) -> (&str, Kind) {
 /// The data dir of the member dir `member`, or `member` itself if it is not called `member`. Unlike
 /// [`data_dir`], this gives the empty name for the root of the archive.
 pub(super) fn root_dir(member: &str) -> &str {
-    if member == "member" { "" } else { member.strip_suffix("/member").unwrap_or(member) }
+    if member == "member" { "" } else { member.trim_suffix("/member") }
 }
 
 /// Whether the segments of `wal_dir` can be the separate WAL dir of the db in `member`. Otherwise

@@ -256,11 +256,7 @@ fn recognise_open_pgp(bytes: &[u8]) -> Option<&'static str> {
 fn recognise_transfer_damage(bytes: &[u8]) -> Option<Foreign> {
     // A conversion to text turns the first two bytes of bbolt's magic number, which follows the
     // page header, into replacement characters, letters or question marks.
-    let magic = bytes
-        .strip_prefix("\u{feff}".as_bytes())
-        .unwrap_or(bytes)
-        .get(PAGE_HEADER_LEN..)
-        .unwrap_or_default();
+    let magic = bytes.trim_prefix("\u{feff}".as_bytes()).get(PAGE_HEADER_LEN..).unwrap_or_default();
     let is_recoded = ["\u{fffd}\u{fffd}\u{c}", "\u{ed}\u{da}\u{c}", "??\u{c}"]
         .iter()
         .any(|recoded| magic.starts_with(recoded.as_bytes()));

@@ -8,9 +8,9 @@ impl Opened {
     /// The ranges of indexes that the WAL lacks between its first and its last entry.
     pub(crate) fn skipped_indexes(&self) -> Vec<RangeInclusive<u64>> {
         let entries = self.raft_files().map_or(&[][..], |files| &files.as_log().entries);
-        let gaps = entries.windows(2).map(|pair| {
-            let first_missing = pair[0].entry.index.saturating_add(1);
-            let last_missing = pair[1].entry.index.saturating_sub(1);
+        let gaps = entries.array_windows().map(|[before, after]| {
+            let first_missing = before.entry.index.saturating_add(1);
+            let last_missing = after.entry.index.saturating_sub(1);
             first_missing..=last_missing
         });
         gaps.filter(|range| !range.is_empty()).collect()

@@ -50,7 +50,7 @@ impl FullOrDeltaSnapshotName {
     /// Cloud Storage and Swift leave such folders.
     pub fn parse_chunk_dir(dir: &Path) -> Option<Self> {
         let name = dir.file_name()?.to_str()?;
-        Self::parse(name.strip_suffix(".chunk").unwrap_or(name).as_ref())
+        Self::parse(name.trim_suffix(".chunk").as_ref())
     }
 }
 

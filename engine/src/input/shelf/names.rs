@@ -132,7 +132,7 @@ fn words_of(name: &str) -> impl Iterator<Item = &str> {
 pub(crate) fn is_named_like_credentials(path: &Path) -> bool {
     let name = lowercase_file_name(path);
     let suggests_credentials = |word: &str| {
-        let singular = word.strip_suffix('s').unwrap_or(word);
+        let singular = word.trim_suffix('s');
         word == "tls"
             || matches!(singular, "pki" | "cert" | "certificate" | "ssl" | "key" | "secret")
     };

@@ -6,6 +6,7 @@ mod flaws;
 mod get;
 mod namespace;
 mod omission;
+#[cfg(feature = "serve")]
 mod served;
 
 use std::path::{Path, PathBuf};
@@ -35,6 +36,7 @@ pub(in crate::jobs) use get::{KeysByResource, resources, view_error};
 pub(in crate::jobs) use namespace::add_reclaim_policies;
 pub use namespace::{Claim, Restoring};
 pub(in crate::jobs) use omission::{Explicitness, Omission};
+#[cfg(feature = "serve")]
 pub use served::clusters;
 
 pub use crate::jobs::reading::coverage::Coverage;

@@ -8,6 +8,7 @@ pub mod kube_certs;
 pub(super) mod kube_changes;
 pub mod kube_check;
 mod kube_compared;
+#[cfg(feature = "salvage")]
 pub mod kube_deleted;
 pub mod kube_diff;
 pub mod kube_encryption;

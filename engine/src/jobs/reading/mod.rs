@@ -13,6 +13,7 @@ pub(super) mod json;
 pub(super) mod key_value;
 pub(super) mod memory;
 pub(super) mod past;
+#[cfg_attr(not(feature = "salvage"), path = "without_salvage.rs")]
 pub(super) mod salvage;
 pub(super) mod secrets;
 pub(super) mod sibling_backups;
@@ -23,4 +24,5 @@ pub(super) mod text;
 pub(super) mod timesketch;
 pub(super) mod versions;
 pub(super) mod wal_findings;
-pub(super) mod wording;
+#[cfg(all(feature = "kube", feature = "salvage"))]
+pub(super) mod without_db;

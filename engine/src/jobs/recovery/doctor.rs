@@ -88,6 +88,7 @@ impl Options {
 /// If the file is no such pod, or the tag names no release from 3.4 to 3.7.
 #[cfg(feature = "kube")]
 pub fn release_of(manifest: &Path) -> Result<Release, Error> {
+    use super::restore_nodes::launcher::release_in;
     use crate::{jobs::reading::text::read_config_file, kubernetes::manifest::Kind};
 
     let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
@@ -98,17 +99,6 @@ pub fn release_of(manifest: &Path) -> Result<Release, Error> {
         ));
     }
     release_in(&text).map_err(refused)
-}
-
-/// The release of etcd that a static pod runs, or why that is unknown.
-#[cfg(feature = "kube")]
-pub(super) fn release_in(pod: &str) -> Result<Release, String> {
-    let image = crate::kubernetes::manifest::image(pod).map_err(|error| error.to_string())?;
-    let name_and_tag =
-        image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
-    name_and_tag.and_then(|(_, tag)| Release::of_version(tag)).ok_or_else(|| {
-        format!("the image {image:?} is not tagged with an etcd release from 3.4 to 3.7")
-    })
 }
 
 /// Diagnoses one member, or several members of one cluster together. If some of them cannot be

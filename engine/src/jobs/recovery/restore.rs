@@ -31,7 +31,7 @@ use crate::{
     jobs::{
         Input, Planned, Removed, StateRead, at,
         reading::json,
-        recovery::several_inputs::suggest_newest_backup,
+        recovery::suggest_newest_backup,
         writing::{findings_on_disk, nearest_existing_ancestor, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},

@@ -23,8 +23,6 @@ pub struct Report<T> {
     pub parts: Vec<Part<T>>,
     /// What happened in the history of the inputs, or a sentence about why that cannot be read.
     pub events: Result<what_happened::Answer, String>,
-    /// For each event, the command that shows its details.
-    pub commands: Vec<Option<String>>,
 }
 
 /// One of the inputs.

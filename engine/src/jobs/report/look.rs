@@ -103,8 +103,7 @@ fn collect_report<T>(
     let readable = parts.iter().filter(|part| part.read.is_ok()).map(|part| part.path.clone());
     let events = what_happened_given(&answer, &Vec::from_iter(readable), reading, progress);
     progress.go_on()?;
-    let commands = events.iter().flat_map(|it| &it.events).map(|it| words.details(it)).collect();
-    Ok(Report { answer, parts, events: events.map_err(|error| words.sentence(&error)), commands })
+    Ok(Report { answer, parts, events: events.map_err(|error| words.sentence(&error)) })
 }
 
 /// The summary of an input. It can be trusted only if the input's files did not change.

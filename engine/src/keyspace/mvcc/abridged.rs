@@ -123,7 +123,7 @@ pub(crate) fn abridge(
 
 /// Returns the value in a `field` that is not a locator.
 fn added_value(field: &[u8]) -> &[u8] {
-    field.strip_prefix(&[ADDED]).unwrap_or(field)
+    field.trim_prefix(&[ADDED])
 }
 
 /// An abridged record in parts.

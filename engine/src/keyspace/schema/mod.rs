@@ -12,6 +12,7 @@ pub mod json;
 pub mod members;
 pub mod meta;
 mod program;
+pub(crate) mod record_id;
 pub(crate) mod redacted;
 pub mod revision;
 pub(crate) mod salvaged;

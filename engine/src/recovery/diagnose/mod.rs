@@ -12,6 +12,7 @@
 
 mod against;
 mod builder;
+#[cfg(feature = "recovery")]
 pub mod cluster;
 mod compare;
 mod contents;

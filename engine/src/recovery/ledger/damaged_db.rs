@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     intact_db::{IntactDb, RevisionRange},
-    leases_and_auth::RecordId,
     leaves::{
         compact_revision_in_meta_bucket, consistent_index_in_meta_bucket, differs_by_disk_damage,
     },
@@ -22,6 +21,7 @@ use crate::{
         },
         pb::wire::KeyValueRef,
     },
+    keyspace::schema::record_id::RecordId,
     keyspace::{
         mvcc::{Error, Record, is_readable_by_clients},
         schema::{MetaRecords, Store, salvaged::SalvageRecord},

@@ -3,13 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    db_pair::OldAndNewDb,
-    leases_and_auth::{RecordId, remove_differences_explained_by},
-    line::LedgerLine,
-    log_entries::BEFORE_FIRST_INDEX,
-    reason::LossCheckOutcome,
+    db_pair::OldAndNewDb, leases_and_auth::remove_differences_explained_by, line::LedgerLine,
+    log_entries::BEFORE_FIRST_INDEX, reason::LossCheckOutcome,
 };
-use crate::keyspace::mvcc::Error;
+use crate::{keyspace::mvcc::Error, keyspace::schema::record_id::RecordId};
 
 /// What is known about the order of two dbs whose records agree.
 #[derive(Clone, Copy)]

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     db_pair::OldAndNewDb,
     intact_db::{EMPTY_DB_REVISION, is_bump_marker_key},
-    leases_and_auth::RecordId,
     leaves::differs_by_disk_damage,
     line::{LedgerLine, RelationToRecoveredData},
     reason::LossCheckOutcome,
@@ -14,6 +13,7 @@ use super::{
 };
 use crate::{
     formats::{bolt::salvage::Pages, pb::wire::KeyValueRef},
+    keyspace::schema::record_id::RecordId,
     keyspace::{
         mvcc::{Error, Record},
         schema::bucket,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::leases_and_auth::{LeasesAndAuth, RecordId};
+use super::leases_and_auth::LeasesAndAuth;
 use crate::{
     base::{ids::MemberId, progress::Progress},
     formats::{
@@ -10,6 +10,7 @@ use crate::{
         pb::wire::KeyValueRef,
     },
     input::member::Opened,
+    keyspace::schema::record_id::RecordId,
     keyspace::{
         mvcc::{Error, KeyIndex, KeySpace, Record, is_readable_by_clients},
         schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},

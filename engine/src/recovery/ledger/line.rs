@@ -5,11 +5,14 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::{
-    leases_and_auth::{RecordId, describe_leases_and_auth},
+    leases_and_auth::describe_leases_and_auth,
     reason::{LedgerStatus, LossCheckOutcome},
     sentences::explanation_of,
 };
-use crate::{keyspace::mvcc::KeyName, recovery::input_index::InputIndex};
+use crate::{
+    keyspace::mvcc::KeyName, keyspace::schema::record_id::RecordId,
+    recovery::input_index::InputIndex,
+};
 
 /// The maximum number of keys, or of other records, that are listed or kept as examples.
 pub(super) const MAX_LISTED: usize = 20;

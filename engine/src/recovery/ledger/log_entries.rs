@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::leases_and_auth::is_write;
 use crate::{
     base::ids::MemberId,
     formats::{
         pb::wire::EntryRef,
         wal::{Kind, Log, LogEnd},
     },
+    keyspace::schema::record_id::is_write,
 };
 
 /// Raft indexes begin at 1, so every entry comes after this one.

@@ -73,7 +73,6 @@ mod wals;
 pub use account::{DataLossLedger, RecoveredData};
 pub use applied_wals::AppliedWal;
 pub use folder::{RevisionDropCause, SkipCause, UnchosenBackupFile, WhyNotChosen};
-pub(crate) use leases_and_auth::is_write;
 pub(crate) use line::ReportedFileOrigin;
 pub use line::{LedgerLine, LedgerPart};
 pub use parts::{LedgerError, RecoveryInput};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{
     intact_db::{DbPosition, IntactDb},
-    leases_and_auth::{RecordId, has_write, remove_differences_explained_by},
+    leases_and_auth::{has_write, remove_differences_explained_by},
     leaves::find_values_on_any_page,
     line::LedgerLine,
     log_entries::{
@@ -21,6 +21,7 @@ use crate::{
         requestpb::KeyWrite,
         wire::{EntryRef, KeyValueRef},
     },
+    keyspace::schema::record_id::RecordId,
     keyspace::{mvcc::Error, schema::bucket},
     recovery::input_index::{InputIndex, PerInput},
 };

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::{
     intact_db::{EMPTY_DB_REVISION, IntactDb, is_bump_marker, is_bump_marker_key, revision_of},
-    leases_and_auth::RecordId,
     line::MAX_LISTED,
 };
 use crate::{
@@ -14,6 +13,7 @@ use crate::{
         pb::wire::KeyValueRef,
     },
     keyspace::mvcc::{Error, KeyIndex, ROUND_BUMP_UNIT, Record, is_round_bump},
+    keyspace::schema::record_id::RecordId,
 };
 
 /// The key of the record that marks the revision bump of a restore.

@@ -11,7 +11,6 @@ use std::{
 
 use super::{
     intact_db::IntactDb,
-    leases_and_auth::RecordId,
     records::for_each_live_key,
     requests::{NO_LEASE, changes_alarm, deletes_key},
 };
@@ -26,6 +25,7 @@ use crate::{
         wire::{EntryRef, KeyValueRef},
     },
     keyspace::mvcc::{Error, KeyIndex, Record},
+    keyspace::schema::record_id::RecordId,
 };
 
 /// The longest time to live that a server grants, in seconds.

@@ -3,7 +3,7 @@
 
 use super::{
     intact_db::IntactDb,
-    leases_and_auth::{describe_leases_and_auth, is_write},
+    leases_and_auth::describe_leases_and_auth,
     log_entries::WalEntries,
     parts::DbAndWal,
     proof::{RecoveredPrefix, RecoveryEvidence},
@@ -19,6 +19,7 @@ use super::{
 use crate::{
     base::progress::Silent,
     keyspace::mvcc::sketch::{db, entries, request, words},
+    keyspace::schema::record_id::is_write,
     recovery::input_index::InputIndex,
 };
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    leases_and_auth::{RecordId, has_write, is_write, record_changed_by},
+    leases_and_auth::has_write,
     line::{LedgerLine, RelationToRecoveredData},
     log_entries::{WalEntries, entries_up_to},
     parts::DbAndWal,
@@ -18,6 +18,7 @@ use super::{
 use crate::{
     formats::pb::{kvpb::DeleteRangeRequest, requestpb::KeyWrite, wire::EntryRef},
     keyspace::mvcc::{Error, View},
+    keyspace::schema::record_id::{RecordId, is_write, record_changed_by},
 };
 
 /// The last entries of a WAL, which the recovered data is not shown to have.

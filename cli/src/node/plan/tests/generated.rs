@@ -3,13 +3,13 @@
 
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    internal::node::{Founding, Goal, OldDir, Phase, Relation, Voter},
+    internal::node::{Founding, OldDir, Relation, Voter},
 };
 use fastrand::Rng;
 
 use crate::{
     live::{PeerPort, ProbeError},
-    node::{IgnoredDir, Journal, NodeRequest, observation::*},
+    node::{Goal, IgnoredDir, Journal, NodeRequest, Phase, observation::*},
 };
 
 pub const REQUESTS: [&str; 13] = [

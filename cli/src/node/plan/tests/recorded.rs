@@ -1,12 +1,12 @@
 //! One row for each situation. A row names a file in `testdata/observations`, and may change fields
 //! as `/POINTER=JSON`.
 
-use etcdsnap_engine::{internal::node::{Action, Voter}, jobs::doctor::Line};
+use etcdsnap_engine::{internal::node::Voter, jobs::doctor::Line};
 use serde_json::Value;
 
 use super::parse_request;
 use crate::node::{
-    Observation,
+    Action, Observation,
     observation::LastRefusal,
     plan::{
         CheckResult, NextStep, actions_to_undo_stop, advise, plan_request, recheck_after_stop,

@@ -5,7 +5,7 @@ use etcdsnap_engine::testkit::sweep;
 
 use std::collections::BTreeSet;
 
-use etcdsnap_engine::internal::node::{Action, Goal, OldDir, Phase, Relation};
+use etcdsnap_engine::internal::node::{OldDir, Relation};
 use rayon::prelude::*;
 
 use self::sweep::sample_or;
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     live::ProbeError,
     node::{
-        IgnoredDir, NodeRequest,
+        Action, Goal, IgnoredDir, NodeRequest, Phase,
         observation::{
             ClusterOrigin, DirComparison, FaultKind, MemberStatus, Observation, PeerDiscovery,
             PolledMember, Probed, Reply, ServedDb,

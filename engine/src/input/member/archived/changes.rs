@@ -64,10 +64,6 @@ pub(crate) struct MergedKeyHistory {
     pub base_revision: i64,
     pub(super) base_received_at: Time,
     /// The last state with all its keys, if the changes are only those of some.
-    #[cfg_attr(
-        not(feature = "kube"),
-        expect(dead_code, reason = "only objects depend on other keys")
-    )]
     pub unfiltered_state: Option<Arc<Opened>>,
 }
 

@@ -526,8 +526,7 @@ impl WritingEntries {
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
     ) -> Option<String> {
-        let missing_between = |pair: &[Pin]| {
-            let [from, to] = pair else { return None };
+        let missing_between = |[from, to]: &[Pin; 2]| {
             let refused = to.without_revision().saturating_sub(from.without_revision());
             let between = to.number.saturating_sub(from.number).saturating_sub(1);
             let (first, last) = (from.number.saturating_add(1), to.number.saturating_sub(1));
@@ -538,7 +537,7 @@ impl WritingEntries {
             (missing > 0).then_some((missing as u64, range))
         };
 
-        let gaps: Vec<_> = pins.windows(2).filter_map(missing_between).collect();
+        let gaps: Vec<_> = pins.array_windows().filter_map(missing_between).collect();
         let (_, (from, _)) = gaps.first()?;
         let (_, (_, to)) = gaps.last()?;
         let count = gaps.iter().map(|(missing, _)| missing).sum();
@@ -604,8 +603,7 @@ impl WritingEntries {
             .filter_map(|it| Some((it.index, later.insert(&it.key, it.read)??)))
             .collect();
 
-        let accepted_puts = pins.windows(2).filter_map(|pair| {
-            let [from, to] = pair else { return None };
+        let accepted_puts = pins.array_windows().filter_map(|[from, to]| {
             // The newest come first.
             let between = refused.get(
                 refused.partition_point(|it| it.index >= index(to))

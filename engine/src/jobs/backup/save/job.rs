@@ -52,7 +52,6 @@ pub(crate) struct Unpublished<'i> {
 
 /// The inputs on which the node files beside a snapshot depend.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "this build writes no node files"))]
 struct BundleSources<'i> {
     /// The data of the snapshot.
     input: &'i Input,

@@ -10,12 +10,8 @@ mod list;
 mod member;
 mod record;
 mod request;
-#[cfg(feature = "kube")]
-mod without_db;
 
 pub use list::{Head, Options, wal, wal_with};
 pub use record::{Line, Mark, MarkType, Record, TYPES};
-#[cfg(feature = "kube")]
-pub(in crate::jobs) use without_db::{empty_input, may_blame_db, unusable_db};
 
 pub use crate::input::wal_changes::{Branch, Outcome};

@@ -92,7 +92,6 @@ pub(super) struct Observed<'o, 'a> {
     pub change: &'o Change<'a>,
     pub effect: Effect,
     /// The previous value, if it is known.
-    #[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects are compared"))]
     pub before: Option<&'a [u8]>,
     /// The request of the previous put, if the history has it.
     pub request_before: Option<u64>,

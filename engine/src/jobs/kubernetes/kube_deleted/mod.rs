@@ -38,7 +38,7 @@ use crate::{
     jobs::{
         Answered, Long, Sink,
         at::{Reach, Since},
-        forensics::wal::may_blame_db,
+        reading::without_db::may_blame_db,
     },
     kubernetes::kube::{Object, PREFIX},
 };

@@ -10,8 +10,8 @@ use crate::{
     input::wal_changes::WalChanges,
     jobs::{
         Answered, ask,
-        forensics::wal::{empty_input, unusable_db},
         kubernetes::kube_store::{Layout, Store, with_store},
+        reading::without_db::{empty_input, unusable_db},
     },
     kubernetes::kube::KeyContent,
 };

@@ -19,10 +19,6 @@ pub(crate) struct WalChangeDetails<'a> {
     pub index: u64,
     pub write_time: Bounds,
     /// The number of entries before this one that have the same earliest time.
-    #[cfg_attr(
-        not(feature = "kube"),
-        expect(dead_code, reason = "only audit events need one time")
-    )]
     pub same_time_position: u64,
     /// [`Outcome::Unknown`] if the change may not have happened; otherwise the outcome of its
     /// request.

@@ -7,7 +7,8 @@ use crate::{
     error::{Error, Hint},
     jobs::recovery::restore_nodes::refused,
     kubernetes::yaml,
-    recovery::diagnose::cluster::{KubernetesDistribution, Step},
+    recovery::diagnose::cluster::Step,
+    recovery::distribution::KubernetesDistribution,
 };
 
 const OPENSHIFT_ADVICE: &str =

@@ -1,9 +1,8 @@
-//! Decides how to stop the etcd of this machine, give it other data, and start it again.
+//! Reads the settings and the data of this machine's etcd, and writes other data for it.
 //!
 //! [`find()`] reads the node's settings, and [`Node::data`] describes its present data.
-//! [`Node::restore`] and [`Node::recover`] write the next data beside it. [`Node::exchange`] lists
-//! the [`Action`]s that remain. The caller executes them: this module starts no program, opens no
-//! connection, and moves no file.
+//! [`Node::restore`] and [`Node::recover`] write the next data beside it. The program does the rest:
+//! this module starts no program, opens no connection, and moves no file.
 //!
 //! The submodules share these terms:
 //!
@@ -11,14 +10,12 @@
 //!   what will replace it.
 //! - An *exchange* stops etcd, moves the present data aside, moves the next data in, and starts
 //!   etcd again.
-//! - A systemd unit is *held* while it is stopped and kept from starting, also at a boot.
 //! - An *old dir* is another copy of the member's data, which somebody has moved or copied away
 //!   from its place.
 //! - etcd *founds* a cluster when it bootstraps a new one on an empty data dir.
 //! - The *node files* of a backup are the certificates and the configuration that were saved with
 //!   it.
 
-mod action;
 mod content;
 mod data;
 mod db_copies;
@@ -43,7 +40,6 @@ mod versions;
 use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
 pub use self::{
-    action::{Action, Goal, Layout, Phase, Serving},
     content::content_of,
     data::{Data, NewerWrites, Voter, revision_in},
     find::find,
@@ -131,6 +127,11 @@ pub struct Certificates {
 }
 
 impl Node {
+    /// Returns whether these settings come from node files that are not yet installed.
+    pub fn awaits_node_files(&self) -> bool {
+        self.files.is_some()
+    }
+
     /// Returns the directory that an exchange replaces. The data dir itself cannot be renamed,
     /// because it may be a mount point, also in other Pods.
     pub fn member_dir(&self) -> PathBuf {

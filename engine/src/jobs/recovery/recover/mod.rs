@@ -54,7 +54,7 @@ use crate::{
         writing::{manifest_facts::SnapshotProvenance, restore_plan},
     },
     keyspace::{schema::members::Member, snapshot::Verification},
-    recovery::diagnose::cluster::KubernetesDistribution,
+    recovery::distribution::KubernetesDistribution,
     recovery::input_index::PerInput,
     recovery::restore::Plan,
     recovery::voters::OldMembership,

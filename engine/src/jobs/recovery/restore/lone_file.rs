@@ -13,7 +13,8 @@ use crate::{
         Input, StateRead, ask,
         writing::{scratch, verified},
     },
-    recovery::{ledger::is_write, restore::Plan},
+    keyspace::schema::record_id::is_write,
+    recovery::restore::Plan,
 };
 
 /// Whether the path of a member's db stands for the db with its WAL. Like etcdutl, a restore only

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{Site, refused, service};
 use crate::{
     error::Error,
-    jobs::{reading::text::read_config_file, recovery::doctor::release_in},
+    jobs::reading::text::read_config_file,
     keyspace::schema::servers::Release,
     kubernetes::manifest::{self, Kind, Manifest, Service},
 };
@@ -68,4 +68,14 @@ impl Launcher {
             Self::Service(.., unit) => unit.as_deref(),
         }
     }
+}
+
+/// The release of etcd that a static pod runs, or why that is unknown.
+pub(crate) fn release_in(pod: &str) -> Result<Release, String> {
+    let image = manifest::image(pod).map_err(|error| error.to_string())?;
+    let name_and_tag =
+        image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
+    name_and_tag.and_then(|(_, tag)| Release::of_version(tag)).ok_or_else(|| {
+        format!("the image {image:?} is not tagged with an etcd release from 3.4 to 3.7")
+    })
 }

@@ -13,7 +13,8 @@ use crate::{
     error::Error,
     jobs::reading::text::read_config_file,
     kubernetes::manifest::{self, EnvFile, Kind, Machine, Service},
-    recovery::{diagnose::cluster::KubernetesDistribution, restore::dir_owner_if_run_as_root},
+    recovery::distribution::KubernetesDistribution,
+    recovery::restore::dir_owner_if_run_as_root,
 };
 
 /// Reads the settings in `text`, the file at `path`, and in the files that it names. Also returns

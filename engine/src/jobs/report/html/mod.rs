@@ -24,7 +24,7 @@
 //!
 //! let paths = [PathBuf::from("/var/lib/etcd")];
 //! let report = html::read(&paths, &Options::default(), None, SystemTime::now(), &Silent, &Plain)?;
-//! std::fs::write("report.html", html::page(&report))?;
+//! std::fs::write("report.html", html::page(&report, &|_| None))?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!

@@ -19,6 +19,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::member::Options,
+    jobs::what_happened::Event,
     jobs::{
         Words,
         report::{Report, report},
@@ -51,11 +52,12 @@ pub fn read(
 }
 
 /// Returns the HTML page about all inputs of `report`. It is a single file that loads nothing and
-/// sends nothing.
-pub fn page(report: &Report<Section>) -> String {
-    let Report { answer, parts, events, commands } = report;
+/// sends nothing. `details` writes the command line that shows the [details](Event::details) of an
+/// event.
+pub fn page(report: &Report<Section>, details: &dyn Fn(&Event) -> Option<String>) -> String {
+    let Report { answer, parts, events } = report;
     let events = match events {
-        Ok(events) => events::section(events, commands),
+        Ok(answer) => events::section(answer, &Vec::from_iter(answer.events.iter().map(details))),
         Err(why) => {
             html! { p.lead { "The history cannot be read: " (text::untrusted(why.as_bytes())) } }
         }

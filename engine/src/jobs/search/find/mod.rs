@@ -17,7 +17,8 @@ use crate::{
     base::{finding::Severity, progress::Progress},
     error::{Cause, Error},
     input::member,
-    jobs::forensics::wal::{Outcome, empty_input, unusable_db},
+    input::wal_changes::Outcome,
+    jobs::reading::without_db::{empty_input, unusable_db},
     jobs::{Answered, Input, KeyName, Sink, StateRead, Topic, ask, at, kube_history::ObjectName},
 };
 

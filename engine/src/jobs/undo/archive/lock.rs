@@ -14,10 +14,7 @@ use super::{
     plan::lock::{EXPIRY, LockState},
     shared::locked,
 };
-use crate::{
-    base::os::{self, MetadataExt as _},
-    input::archive::Stores,
-};
+use crate::{base::os::MetadataExt as _, input::archive::Stores};
 
 /// The lock that allows one archiver at a time to write.
 pub(super) struct Lock<'l> {
@@ -48,7 +45,7 @@ impl<'l> Lock<'l> {
             return claim.take().inspect(|seen| self.record_claim(*seen == LockState::Free));
         }
         let file = File::options().create(true).append(true).open(&self.file)?;
-        match os::try_lock(&file) {
+        match file.try_lock().map_err(io::Error::from) {
             Ok(()) => *locked(&self.held) = Some(HeldLock::File(file)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(LockState::Held),
             Err(_) => return Err(io::ErrorKind::Unsupported.into()),

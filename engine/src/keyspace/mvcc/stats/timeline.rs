@@ -175,11 +175,8 @@ fn part_starts(written: &[i64], most: u64) -> BTreeSet<i64> {
     let ends = written.first().zip(written.last());
     let mut length = ends.map_or(0, |(first, last)| last.abs_diff(*first).saturating_add(1));
 
-    let gap = |pair: &[i64]| match pair {
-        [before, after] => Some((after.abs_diff(*before).saturating_sub(1), *after)),
-        _ => None,
-    };
-    let mut gaps: Vec<(u64, i64)> = written.windows(2).filter_map(gap).collect();
+    let gap = |&[before, after]: &[i64; 2]| (after.abs_diff(before).saturating_sub(1), after);
+    let mut gaps = Vec::from_iter(written.array_windows().map(gap));
     gaps.sort_by_key(|(gap_len, after)| (Reverse(*gap_len), *after));
 
     for (gap_len, after) in gaps.into_iter().take(MAX_BREAKS) {

@@ -5,7 +5,7 @@ pub(super) fn is_valid(text: &str) -> bool {
     fn after_digits(text: &str) -> &str {
         text.trim_start_matches(|digit: char| digit.is_ascii_digit())
     }
-    let rest = after_digits(text.strip_prefix(['+', '-']).unwrap_or(text));
+    let rest = after_digits(text.trim_prefix(['+', '-']));
     match rest.strip_prefix('.').map_or(rest, after_digits) {
         "" => !text.is_empty(),
         "n" | "u" | "m" | "k" | "M" | "G" | "T" | "P" | "E" => true,

@@ -1,5 +1,7 @@
 //! Formats ages like kubectl.
 
+use std::fmt::NumBuffer;
+
 use serde_json::Value;
 
 use super::lookup::Lookup as _;
@@ -74,9 +76,9 @@ pub(super) fn human_duration(seconds: i64) -> String {
     // Every row of a table has an age, and `format!` would be a large part of the time for a row.
     let two_units = |whole: i64, unit, rest: i64, rest_unit| {
         let mut text = String::with_capacity(8);
-        text.extend([itoa::Buffer::new().format(whole), unit]);
+        text.extend([whole.format_into(&mut NumBuffer::new()), unit]);
         if rest != 0 {
-            text.extend([itoa::Buffer::new().format(rest), rest_unit]);
+            text.extend([rest.format_into(&mut NumBuffer::new()), rest_unit]);
         }
         text
     };

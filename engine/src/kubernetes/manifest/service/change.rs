@@ -137,7 +137,7 @@ impl Service {
             // The last of several equal flags counts.
             (.., Some(unit)) => (0, unit.command_end..unit.command_end, format!(" {flag_word}")),
             (.., None) => {
-                let end = self.text(0).strip_suffix('\n').unwrap_or(self.text(0)).len();
+                let end = self.text(0).trim_suffix('\n').len();
                 (0, end..end, format!("\n{name}={}", quoted(value)))
             }
         }

@@ -3,8 +3,8 @@
 use super::{
     advice::{
         answer::Answer, build_answer::build_answer, context::AdviceContext,
-        distribution_steps::KubernetesDistribution, omissions::find_omissions,
-        roster::MemberRoster, stray_notes::with_unused_file_notes, task::Task,
+        omissions::find_omissions, roster::MemberRoster, stray_notes::with_unused_file_notes,
+        task::Task,
     },
     choice::{
         choose::{RecoveryDecision, choose_best_state},
@@ -26,6 +26,7 @@ use crate::{
     input::member::{self, Opened},
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
+    recovery::distribution::KubernetesDistribution,
     recovery::input_index::{InputIndex, PerInput},
     recovery::ledger::UnchosenBackupFile,
     recovery::voters::OldMembership,

@@ -21,7 +21,6 @@ mod tests;
 pub use advice::answer::{
     Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, MemberRole, QuorumAnswer,
 };
-pub(crate) use advice::distribution_steps::KubernetesDistribution;
 pub use advice::step::Step;
 pub use advice::task::{NodeAction, Task};
 pub use choice::best_state::{Choice, LeftOut, Recovery, RecoveryRule};

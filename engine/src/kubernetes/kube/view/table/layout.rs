@@ -205,7 +205,7 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut start = 0;
     memchr::memchr_iter(b'\n', text).map(move |end| {
         let line = text.get(std::mem::replace(&mut start, end + 1)..end).unwrap_or_default();
-        line.strip_suffix(b"\r").unwrap_or(line)
+        line.trim_suffix(b"\r")
     })
 }
 

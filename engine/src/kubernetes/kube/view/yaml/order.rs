@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 /// standard library may panic. A merge sort never does.
 pub(super) fn sort<T>(mut keys: Vec<(&str, T)>) -> Vec<(&str, T)> {
     // Most keys are already in this order, because it is usually that of their bytes.
-    if keys.windows(2).all(|pair| !is_less(pair[1].0, pair[0].0)) {
+    if keys.array_windows().all(|[before, after]| !is_less(after.0, before.0)) {
         return keys;
     }
 

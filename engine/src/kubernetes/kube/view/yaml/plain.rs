@@ -72,7 +72,7 @@ fn is_float(text: &str) -> bool {
 
 /// Returns whether YAML 1.1 interprets the text as a number with base 60, such as `12:30`.
 fn is_sexagesimal(text: &str) -> bool {
-    let text = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let text = text.trim_prefix(['+', '-']);
     let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
     let mut parts = text.split(':');
     let is_digit = |b: u8| b.is_ascii_digit() || b == b'_';

@@ -205,7 +205,7 @@ fn write_block(out: &mut Writer, text: &str, indent: usize) {
         out.push('+');
     }
 
-    let lines = text.strip_suffix('\n').unwrap_or(text);
+    let lines = text.trim_suffix('\n');
     for line in lines.split('\n') {
         out.new_line(if line.is_empty() { 0 } else { indent });
         out.push_str(line);

@@ -5,7 +5,6 @@ use std::path::Path;
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::AdviceContext,
-    distribution_steps::KubernetesDistribution,
     export_steps::{add_db_wal_conflict_steps, add_v2_export_step},
     node_commands::ClusterNodes,
     recover_command::{
@@ -24,6 +23,7 @@ use crate::recovery::input_index::PerInput;
 use crate::{
     base::{finding::counted, ids::MemberId, shell},
     keyspace::schema::members::Member,
+    recovery::distribution::KubernetesDistribution,
     recovery::{
         diagnose::{
             Verdict,

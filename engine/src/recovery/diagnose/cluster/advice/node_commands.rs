@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use super::{
     context::AdviceContext,
-    distribution_steps::KubernetesDistribution,
     step::{Step, step},
     task::{NodeAction, Task},
 };
 use crate::{
     base::{ids::MemberId, shell},
     recovery::diagnose::cluster::comparison::{facts::Facts, launch::NodeLaunchSettings},
+    recovery::distribution::KubernetesDistribution,
 };
 
 /// The section of the guide for members in containers.

@@ -6,7 +6,6 @@ use siphasher::sip::SipHasher13;
 
 use super::{
     context::{AdviceContext, needs_other_etcd_version},
-    distribution_steps::KubernetesDistribution,
     task::Task,
 };
 use crate::{
@@ -16,6 +15,7 @@ use crate::{
         Way,
         cluster::comparison::{facts::Facts, given::RecoverySettings},
     },
+    recovery::distribution::KubernetesDistribution,
 };
 
 /// How a suggested command passes `--restored-with-bump`, the revision bump of the restore that

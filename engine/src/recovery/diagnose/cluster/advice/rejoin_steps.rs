@@ -8,7 +8,6 @@ use super::{
         needs_other_etcd_version,
     },
     corrupt_alarm_steps::is_corrupt_alarm_active,
-    distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     intact_members::{IntactMembers, startable_data_dir},
     move_steps::move_data_dir_away_step,
@@ -34,6 +33,7 @@ use crate::{
             launch::NodeLaunchSettings,
         },
     },
+    recovery::distribution::KubernetesDistribution,
     recovery::input_index::InputIndex,
 };
 

@@ -3,7 +3,6 @@
 use super::{
     cluster_id_mismatch::dir_with_other_cluster_id,
     context::{AdviceContext, has_db_but_no_wal, member_ids, needs_other_etcd_version},
-    distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     intact_members::IntactMembers,
     move_steps::move_unknown_dir_away_step,
@@ -19,6 +18,7 @@ use crate::{
         Verdict,
         cluster::comparison::{facts::Facts, survey::Quorum},
     },
+    recovery::distribution::KubernetesDistribution,
 };
 
 /// Adds the steps that replace members once the intact quorum `intact` is running. Every other

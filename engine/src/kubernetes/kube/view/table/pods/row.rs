@@ -1,7 +1,7 @@
 //! Formats the row of a pod. The status combines the pod's phase, its conditions and the state of
 //! each container, in the same order as `printPod` of Kubernetes 1.36.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, fmt::NumBuffer};
 
 use super::{
     super::super::age::{Now, Stamp},
@@ -20,7 +20,9 @@ impl<'a> Pod<'a> {
             Restarts { count: 0, .. } => "0".into(),
             Restarts { count, last: Stamp::Unset } => count.to_string().into(),
             Restarts { count, last } => {
-                [itoa::Buffer::new().format(count), " (", &now.of(last), " ago)"].concat().into()
+                [count.format_into(&mut NumBuffer::new()), " (", &now.of(last), " ago)"]
+                    .concat()
+                    .into()
             }
         };
         let or_none = |text: &'a str| Cow::Borrowed(if text.is_empty() { NONE } else { text });

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{error::Error, jobs::what_happened::Event, recovery::diagnose::cluster::Task};
+use crate::{error::Error, recovery::diagnose::cluster::Task};
 
 /// Describes inputs that a job cannot read while it continues with the others, and what to do next.
 pub trait Words {
@@ -11,11 +11,6 @@ pub trait Words {
 
     /// Writes a task as a command line, which the job puts into the next steps.
     fn command(&self, task: &Task) -> String;
-
-    /// Writes the command line that shows the [details](Event::details) of an event, for a report.
-    fn details(&self, _event: &Event) -> Option<String> {
-        None
-    }
 
     /// Reports immediately that the input at `path` cannot be read.
     fn refused(&self, _path: &Path, _error: &Error) {}

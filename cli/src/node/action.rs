@@ -1,14 +1,12 @@
 //! Orders the actions that stop etcd, replace its data and start it again. Each action can be
 //! repeated, and etcd cannot start between an [`Action::Hold`] and its [`Action::Start`].
 
+use etcdsnap_engine::internal::node::Node;
 use serde::{Deserialize, Serialize};
-
-use super::Node;
 
 /// One step on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "action", content = "unit")]
-#[non_exhaustive]
 pub enum Action {
     /// Stop this unit, and keep it from starting, also at a boot.
     Hold(String),
@@ -52,10 +50,9 @@ pub enum Action {
     CheckControlPlane,
 }
 
-/// What an exchange is for.
+/// What a swap is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Goal {
     /// The node starts a new cluster, of which it is the only member.
     NewCluster,
@@ -65,10 +62,9 @@ pub enum Goal {
     Rejoin,
 }
 
-/// How far an exchange has come. The caller must have stored a phase durably before it goes on.
+/// How far a swap has come. A phase must be in the journal before its actions are executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Phase {
     /// The old data is whole, and in its place.
     Planned,
@@ -84,7 +80,6 @@ pub enum Phase {
 
 /// Which cluster a node serves before its rejoin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Serving {
     /// Its etcd has no leader.
     Nothing,
@@ -99,7 +94,6 @@ const KUBELET: &str = "kubelet";
 /// The facts about a node on which the order of its actions depends.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Layout {
     /// The unit that runs etcd; `None` for a static pod.
     pub unit: Option<String>,
@@ -113,41 +107,22 @@ pub struct Layout {
     pub gets_files: bool,
 }
 
-impl Node {
-    /// Returns the units that a stop must hold.
-    pub fn units(&self) -> impl Iterator<Item = &str> {
-        self.kubelet.iter().map(|_| KUBELET).chain(self.unit.as_deref())
-    }
-
-    /// Describes what runs on this node, as plain data.
-    pub fn layout(&self) -> Layout {
-        Layout {
-            unit: self.unit.clone(),
-            has_kubelet: self.kubelet.is_some(),
-            has_api_server: self.kubelet.iter().any(|it| it.api_server.is_some()),
-            has_clients: self.kubelet.iter().any(|it| !it.clients.is_empty()),
-            gets_files: self.files.is_some(),
-        }
-    }
-
-    /// Lists the actions of [`Layout::stop`] for this node.
-    pub fn stop(&self) -> Vec<Action> {
-        self.layout().stop()
-    }
-
-    /// Lists the actions that start etcd on the data that is in place, and then its clients. An
-    /// etcd that `is_serving` is left alone.
-    pub fn start(&self, is_serving: bool) -> Vec<Action> {
-        self.exchange(Goal::GivenData, Phase::Exchanged, is_serving)
-    }
-
-    /// Lists the actions of [`Layout::exchange`] for this node.
-    pub fn exchange(&self, goal: Goal, phase: Phase, is_serving: bool) -> Vec<Action> {
-        self.layout().exchange(goal, phase, is_serving)
-    }
+/// Returns the units that a stop of `node` must hold.
+pub fn units_to_hold(node: &Node) -> impl Iterator<Item = &str> {
+    node.kubelet.iter().map(|_| KUBELET).chain(node.unit.as_deref())
 }
 
 impl Layout {
+    pub fn of(node: &Node) -> Self {
+        Self {
+            unit: node.unit.clone(),
+            has_kubelet: node.kubelet.is_some(),
+            has_api_server: node.kubelet.iter().any(|it| it.api_server.is_some()),
+            has_clients: node.kubelet.iter().any(|it| !it.clients.is_empty()),
+            gets_files: node.awaits_node_files(),
+        }
+    }
+
     /// Lists the actions that stop etcd and the control plane.
     ///
     /// The kubelet is stopped first, for three reasons. A kubelet that has seen no API server since
@@ -176,7 +151,7 @@ impl Layout {
         actions
     }
 
-    /// Lists the actions that remain of an exchange in `phase`. `is_serving` means that etcd
+    /// Lists the actions that remain of a swap in `phase`. `is_serving` means that etcd
     /// answers and that no unit is held.
     pub fn exchange(&self, goal: Goal, phase: Phase, is_serving: bool) -> Vec<Action> {
         let mut actions = Vec::new();
