@@ -75,7 +75,7 @@ MEMBER = [
     Case("export-v2 data", REVISION),
     Case("wal data"),
     Case("log data --past"),
-    Case("what-happened data", "revisions"),
+    Case("what-happened data", "in the namespace shop were created"),
     Case("history data /registry/pods/shop/web-7 --past", "/0 .* put version"),
     Case("find data probe --past -l"),
     Case("doctor data", REVISION),
