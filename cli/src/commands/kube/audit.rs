@@ -26,7 +26,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     options.objects.within.clone_from(&args.survey.within.namespace);
     options.secrets = args.show_secrets;
 
-    let render = |event: Event| Piece::json(&event);
+    let render = |event: Event| Piece::Text(event.to_line());
     let found =
         audit(&args.survey.input.path, &options, &context.ui, render, |_| LongText::lines())?;
     let Answered { answer: found, state, .. } = objects::with_notes_printed(context, found);

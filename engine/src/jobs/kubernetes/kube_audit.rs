@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -86,13 +86,31 @@ pub struct Event {
     user_agent: String,
     object_ref: ObjectRef,
     response_status: Value,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    request_object: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    response_object: Option<Value>,
+    #[serde(flatten)]
+    object: Option<RequestAndResponse>,
     request_received_timestamp: String,
     stage_timestamp: String,
     annotations: BTreeMap<&'static str, String>,
+}
+
+impl Event {
+    /// Returns the event as a line of an audit log.
+    pub fn to_line(&self) -> Vec<u8> {
+        // An event has only texts as its keys, so it can always be serialised.
+        let mut line = serde_json::to_vec(self).unwrap_or_default();
+        line.push(b'\n');
+        line
+    }
+}
+
+/// The object of an event, which stands for both the request and the response.
+#[derive(Clone, Debug, PartialEq)]
+struct RequestAndResponse(Value);
+
+impl Serialize for RequestAndResponse {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map([("requestObject", &self.0), ("responseObject", &self.0)])
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -352,9 +370,8 @@ impl EventBuilder<'_> {
             if revision != 0 {
                 object.set_resource_version(revision);
             }
-            let json = object.into_json();
             event.level = "RequestResponse";
-            (event.request_object, event.response_object) = (Some(json.clone()), Some(json));
+            event.object = Some(RequestAndResponse(object.into_json()));
         }
         events.push(event);
 
@@ -459,8 +476,7 @@ impl EventSubject<'_> {
             user_agent: author.manager,
             object_ref,
             response_status: json!({ "metadata": {}, "code": code }),
-            request_object: None,
-            response_object: None,
+            object: None,
             request_received_timestamp: time.clone(),
             stage_timestamp: time,
             annotations: annotations

@@ -5,6 +5,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Number, Value};
 
 use super::types::Name;
@@ -91,6 +92,30 @@ impl<'a> Node<'a> {
     }
 }
 
+/// Gives the same JSON as the [`Value`] of this node.
+impl Serialize for Node<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Null => serializer.serialize_unit(),
+            Self::Bool(value) => serializer.serialize_bool(*value),
+            Self::Number(number) => number.serialize(serializer),
+            Self::Text(text) => serializer.serialize_str(text),
+            Self::List(items) => serializer.collect_seq(items),
+            Self::Map(fields) => serializer.collect_map(fields),
+            Self::Json(fields) => fields.serialize(serializer),
+            Self::Struct(fields) => {
+                // The fields are in YAML's order, which compares digits as numbers.
+                let fields = fields.iter().map(|(name, value)| (name.text, value));
+                if fields.clone().is_sorted_by_key(|(name, _)| name) {
+                    serializer.collect_map(fields)
+                } else {
+                    serializer.collect_map(BTreeMap::from_iter(fields))
+                }
+            }
+        }
+    }
+}
+
 impl From<bool> for Node<'_> {
     fn from(value: bool) -> Self {
         Self::Bool(value)
@@ -158,6 +183,27 @@ impl From<Node<'_>> for Value {
                     fields.map(|(name, value)| (name.into_owned(), value.into())).collect(),
                 )
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubernetes::kube::types::Types;
+
+    #[test]
+    fn a_structure_has_the_json_of_its_value() {
+        let (types, mut fields) = (Types::newest(), Fields::default());
+        for name in types.names() {
+            fields.push(types.name(name).unwrap(), Node::List(vec![Node::Null, 1.into()]));
+        }
+        let Node::Struct(mut fields) = fields.into_node() else { panic!("no structure") };
+
+        for _ in 0..2 {
+            let node = Node::Struct(fields.clone());
+            assert_eq!(serde_json::to_string(&node).unwrap(), Value::from(node).to_string());
+            fields.reverse();
         }
     }
 }

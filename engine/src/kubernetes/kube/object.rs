@@ -40,12 +40,23 @@ impl Object {
         Self::decode_as(value, Part::some(fields), Types::newest())
     }
 
+    /// Like [`Object::decode`], but may leave out the `fieldsV1` of the managed fields, which takes
+    /// a large part of the time.
+    #[cfg(feature = "search")]
+    pub(crate) fn decode_without_field_sets(value: &[u8]) -> Result<Self, Error> {
+        let mut decoder = Decoder::for_json(Types::newest());
+        decoder.omits_field_sets = true;
+        Self::decode_with(decoder, value, Part::ALL)
+    }
+
     /// Decodes the selected `part` of a stored value in any format, with the protobuf `types` of a
     /// Kubernetes version. A CustomResourceDefinition is converted to `v1`.
     pub(super) fn decode_as(value: &[u8], part: Part<'_>, types: &Types) -> Result<Self, Error> {
-        check_length(value)?;
+        Self::decode_with(Decoder::for_json(types), value, part)
+    }
 
-        let mut decoder = Decoder::for_json(types);
+    fn decode_with(mut decoder: Decoder<'_>, value: &[u8], part: Part<'_>) -> Result<Self, Error> {
+        check_length(value)?;
         let mut json = match Stored::of(value) {
             Stored::Protobuf(message) => {
                 decoder.object(value, value.len() - message.len(), part)?.into()
@@ -200,6 +211,27 @@ mod tests {
 
         let object = Object::decode(&value.concat()).unwrap();
         assert_eq!(object.text_at("/metadata/creationTimestamp"), Some("2017-07-14T02:40:00Z"));
+    }
+
+    #[test]
+    #[cfg(feature = "search")]
+    fn only_an_intact_field_set_is_left_out() {
+        let field =
+            |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+        let decoded = |field_set: &str| {
+            let entry = field(7, &field(1, field_set.as_bytes()));
+            let metadata = [&[0x8a, 0x01, entry.len() as u8], &entry[..]].concat();
+            let kind = [field(1, b"v1"), field(2, b"ConfigMap")].concat();
+            let value =
+                [b"k8s\0".to_vec(), field(1, &kind), field(2, &field(1, &metadata))].concat();
+            let objects = [Object::decode(&value), Object::decode_without_field_sets(&value)];
+            objects.map(|object| object.unwrap().json().to_string())
+        };
+
+        let [whole, short] = decoded(r#"{"f:needle":{}}"#);
+        assert!(whole.contains("needle") && !short.contains("needle"), "{short}");
+        let [whole, short] = decoded(r#"{"f:needle":"#);
+        assert_eq!(whole, short);
     }
 
     #[test]

@@ -51,6 +51,8 @@ pub(super) struct Decoder<'t> {
     unknown_count: usize,
     /// Whether the result will be converted to JSON, so that embedded JSON need not become nodes.
     is_for_json: bool,
+    /// Whether each intact `fieldsV1` of the object's own managed fields is left out.
+    pub(super) omits_field_sets: bool,
 }
 
 /// The path of a field in an object, for [`Decoder::unknown`]. It is a linked list on the stack,
@@ -80,6 +82,7 @@ impl<'t> Decoder<'t> {
             unknown: Vec::new(),
             unknown_count: 0,
             is_for_json: false,
+            omits_field_sets: false,
         }
     }
 
@@ -388,6 +391,11 @@ impl<'t> Decoder<'t> {
             Kind::Wrapped(index) => {
                 self.decode_wrapped(self.types.message(index), inner, part, path)?
             }
+            Kind::Json
+                if self.omits_field_sets && path.is_field_set() && special::has_json(inner)? =>
+            {
+                Some(Node::Null)
+            }
             Kind::Json => special::embedded(inner)?.map(|json| match json {
                 Value::Object(fields) if self.is_for_json => Node::Json(fields),
                 json => json.into(),
@@ -529,6 +537,11 @@ impl<'p> FieldPath<'p> {
         'p: 'q,
     {
         FieldPath { parent: Some(self), name }
+    }
+
+    fn is_field_set(&self) -> bool {
+        let names = std::iter::successors(Some(self), |path| path.parent).map(|path| path.name);
+        names.eq(["fieldsV1", "managedFields", "metadata", ""])
     }
 }
 

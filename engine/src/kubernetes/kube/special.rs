@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, time::Duration};
 
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{Error, json, node::Node, types::Kind};
@@ -43,6 +44,12 @@ pub(super) fn show(kind: Kind, message: Reader<'_>) -> Result<Option<Node<'_>>, 
 /// Like [`show`], for a message that holds JSON or CBOR.
 pub(super) fn embedded(message: Reader<'_>) -> Result<Option<Value>, Error> {
     Ok(single_field(message)?.and_then(|text| text.map_or(Some(Value::Null), json::embedded)))
+}
+
+/// Returns whether a message holds valid JSON, which is much faster than [`embedded`].
+pub(super) fn has_json(message: Reader<'_>) -> Result<bool, Error> {
+    let text = single_field(message)?.flatten().and_then(|text| str::from_utf8(text).ok());
+    Ok(text.is_some_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()))
 }
 
 /// Decodes a time. A message without fields is the zero time.

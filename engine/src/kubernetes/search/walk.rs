@@ -172,7 +172,7 @@ impl<'w> Walk<'w> {
 
     /// Searches an unencrypted value: by its fields if it is an object, and otherwise as bytes.
     fn search_stored(&mut self, value: &[u8]) {
-        match Object::decode(value) {
+        match Object::decode_without_field_sets(value) {
             Ok(object) => {
                 self.scope.in_object = true;
                 self.search_value(object.json());

@@ -2,25 +2,31 @@
 
 use std::io::{self, Write};
 
-use serde::Serialize as _;
+use serde::Serialize;
 use serde_json::{
-    Serializer, Value,
+    Serializer,
     ser::{CompactFormatter, Formatter, PrettyFormatter},
 };
 
 use super::number;
 
 /// Formats a value on one line.
-pub(super) fn compact(value: &Value) -> String {
+pub(super) fn compact(value: &impl Serialize) -> String {
     to_go_json(value, CompactFormatter)
 }
 
-/// Formats a value with an indentation of four spaces.
-pub(super) fn indented(value: &Value) -> String {
-    to_go_json(value, PrettyFormatter::with_indent(b"    "))
+/// Formats a value with an indentation of four spaces, as if it were nested `depth` levels deep. Its
+/// first line is not indented.
+pub(super) fn indented(value: &impl Serialize, depth: usize) -> String {
+    let mut formatter = PrettyFormatter::with_indent(b"    ");
+    for _ in 0..depth {
+        // This is the only way to set the formatter's depth.
+        let _ = formatter.begin_array(&mut io::sink());
+    }
+    to_go_json(value, formatter)
 }
 
-fn to_go_json(value: &Value, formatter: impl Formatter) -> String {
+fn to_go_json(value: &impl Serialize, formatter: impl Formatter) -> String {
     let mut text = Vec::new();
     // Writing to memory cannot fail, and every value can be serialised.
     let _ = value.serialize(&mut Serializer::with_formatter(&mut text, GoFormatter(formatter)));
@@ -61,6 +67,10 @@ impl<F: Formatter> Formatter for GoFormatter<F> {
         out: &mut W,
         mut text: &str,
     ) -> io::Result<()> {
+        // Almost no text needs an escape, and bytes are much faster to test than characters.
+        if !text.bytes().any(|byte| matches!(byte, b'<' | b'>' | b'&' | 0x80..)) {
+            return out.write_all(text.as_bytes());
+        }
         let needs_escape = |c| matches!(c, '<' | '>' | '&' | '\u{2028}' | '\u{2029}');
         while let Some(index) = text.find(needs_escape) {
             let (before, rest) = text.split_at(index);

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
@@ -14,7 +15,10 @@ use super::{
     table::{Layout, Options, Rows},
     yaml::{self, Place},
 };
-use crate::{base::text::visible, kubernetes::kube::Fields};
+use crate::{
+    base::text::visible,
+    kubernetes::kube::{Fields, Stored, object::decode_node},
+};
 
 /// An output format.
 #[derive(Clone, Debug)]
@@ -204,8 +208,7 @@ impl Form<'_> {
             (Format::Columns(columns), _) => columns.row(&object, self.escapes_values)?,
             (Format::Name, _) => self.name_line(object.text("metadata.name")),
             (Format::Yaml, _) => yaml::write(object, self.place()),
-            (Format::Json, _) => json::indented(&object),
-            (Format::JsonLines, _) => json::compact(&object) + "\n",
+            (Format::Json | Format::JsonLines, _) => self.json_text(&object),
             (Format::Table(_) | Format::JsonPath(_), _) => {
                 return Ok(Piece(Content::Object(object)));
             }
@@ -219,6 +222,11 @@ impl Form<'_> {
         let text = match (self.format, &self.rows) {
             (Format::Yaml, _) => {
                 yaml::write_stored(value, &self.fields()?, revision, self.place()).ok()?
+            }
+            (Format::Json | Format::JsonLines, _)
+                if matches!(Stored::of(value), Stored::Protobuf(_)) =>
+            {
+                self.json_text(&decode_node(value, &self.fields()?, revision).ok()?)
             }
             (_, rows) => rows.as_ref()?.stored_row(value)?,
         };
@@ -236,6 +244,14 @@ impl Form<'_> {
             Format::Table(_) | Format::Columns(_) => Content::Rows(text, 1),
             _ => Content::Text(text),
         })
+    }
+
+    fn json_text(&self, object: &impl Serialize) -> String {
+        match (self.format, self.place()) {
+            (Format::JsonLines, _) => json::compact(object) + "\n",
+            (_, Place::Document) => json::indented(object, 0),
+            (_, Place::Item) => json::indented(object, 2),
+        }
     }
 
     fn place(&self) -> Place {
@@ -332,7 +348,7 @@ impl<'f, W: Write> Printer<'f, W> {
             Format::Json if self.is_single => writeln!(self.out, "{text}")?,
             Format::Json => {
                 let begin = if is_first { LIST_BEGIN } else { "," };
-                write!(self.out, "{begin}\n        {}", text.replace('\n', "\n        "))?;
+                write!(self.out, "{begin}\n        {text}")?;
             }
             Format::Yaml if is_first && !self.is_single => {
                 write!(self.out, "apiVersion: v1\nitems:\n{text}")?;
