@@ -143,7 +143,7 @@ pub struct Arguments {
 pub enum Command {
     /// Save a snapshot of a running, stopped or crashed member.
     #[command(
-        override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap save [OPTIONS] --endpoints <URL> [--data-dir <DIR>] <OUT>",
+        override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap save [OPTIONS] --endpoints <URL> [--data-dir DIR] <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),
@@ -362,7 +362,7 @@ pub enum Command {
 pub enum Snapshot {
     /// Save a snapshot of a running, stopped or crashed member.
     #[command(
-        override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap snapshot save [OPTIONS] --endpoints <URL> <OUT>",
+        override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap snapshot save [OPTIONS] --endpoints <URL> [--data-dir DIR] <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),
