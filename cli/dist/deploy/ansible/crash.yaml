@@ -10,7 +10,7 @@
       ansible.builtin.set_fact:
         node: "{{ node | combine({'oldDirs': []}) }}"
 
-# The recovery reads the old dir in place of the data dir, and would only refuse once every node is stopped.
+# The recovery reads the old dir instead of the data dir. Without this check, it would refuse only after every node was stopped.
 - name: Require consent to give up what the first node has accepted since it lost its data
   ansible.builtin.fail:
     msg: >-
@@ -20,7 +20,7 @@
   when:
     - inventory_hostname == first and not loss_flags
     - node.oldDirs and node.keysSinceBootstrap is not none
-    # If the others have quorum, they are only started.
+    # If the other members have quorum, the playbook starts them and needs no recovery.
     - 2 * states | selectattr('hasData') | rejectattr('oldDirs') | list | length <= (nodes + absent) | length
 
 - name: Check that a recovery is possible, while etcd still runs

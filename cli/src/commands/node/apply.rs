@@ -205,8 +205,8 @@ impl ApplyCommand<'_> {
         Ok(())
     }
 
-    /// Finds the losses of the new data. If other voters of its inputs may have newer data than
-    /// this empty node, `doctor` is told of them, because nothing on the node names them.
+    /// Finds the losses of the new data. If a node without data is refused because an input lists
+    /// other voters, it records those voters for `doctor`, which cannot find them on the node.
     fn assess(&self, observation: &Observation, facts: &NewDataFacts) -> Result<LossAssessment> {
         let assessment = staged::assess_losses(observation, &self.host.request, facts);
         if let Err(refusal) = &assessment

@@ -94,9 +94,10 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns the event as a line of an audit log.
+    /// Returns the event as a line of an audit log. This is faster than serialising it in the
+    /// program, which is optimised for size.
     pub fn to_line(&self) -> Vec<u8> {
-        // An event has only texts as its keys, so it can always be serialised.
+        // All keys in an event are strings, so serialising it cannot fail.
         let mut line = serde_json::to_vec(self).unwrap_or_default();
         line.push(b'\n');
         line

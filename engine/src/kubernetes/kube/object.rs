@@ -40,8 +40,8 @@ impl Object {
         Self::decode_as(value, Part::some(fields), Types::newest())
     }
 
-    /// Like [`Object::decode`], but may leave out the `fieldsV1` of the managed fields, which takes
-    /// a large part of the time.
+    /// Like [`Object::decode`], but may leave out the `fieldsV1` of the managed fields, because
+    /// decoding them takes a large part of the time.
     #[cfg(feature = "search")]
     pub(crate) fn decode_without_field_sets(value: &[u8]) -> Result<Self, Error> {
         let mut decoder = Decoder::for_json(Types::newest());

@@ -46,7 +46,7 @@ pub(super) fn embedded(message: Reader<'_>) -> Result<Option<Value>, Error> {
     Ok(single_field(message)?.and_then(|text| text.map_or(Some(Value::Null), json::embedded)))
 }
 
-/// Returns whether a message holds valid JSON, which is much faster than [`embedded`].
+/// Returns whether a message holds valid JSON. Unlike [`embedded`], this builds no value.
 pub(super) fn has_json(message: Reader<'_>) -> Result<bool, Error> {
     let text = single_field(message)?.flatten().and_then(|text| str::from_utf8(text).ok());
     Ok(text.is_some_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()))
