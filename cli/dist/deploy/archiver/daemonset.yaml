@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: archive
-          image: localhost/etcdsnap:0.1.8
+          image: localhost/etcdsnap:0.1.9
           command:
             - etcdsnap
             - archive

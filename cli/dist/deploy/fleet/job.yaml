@@ -28,7 +28,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: verify
-          image: localhost/etcdsnap:0.1.8
+          image: localhost/etcdsnap:0.1.9
           command:
             - etcdsnap
             - verify

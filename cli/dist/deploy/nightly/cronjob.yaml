@@ -32,7 +32,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           initContainers:
             - name: save
-              image: localhost/etcdsnap:0.1.8
+              image: localhost/etcdsnap:0.1.9
               command:
                 - etcdsnap
                 - save
@@ -66,7 +66,7 @@ spec:
                 - {name: tmp, mountPath: /tmp}
           containers:
             - name: verify
-              image: localhost/etcdsnap:0.1.8
+              image: localhost/etcdsnap:0.1.9
               command:
                 - etcdsnap
                 - verify

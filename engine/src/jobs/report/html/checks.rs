@@ -1,7 +1,7 @@
 //! Renders the section on checks. It also lists those that did not run, because a reader would take
 //! them for passed.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{scope::Scope, text::untrusted};
 use crate::{
@@ -14,7 +14,7 @@ const STANDARD_CHECKS: [&str; 7] =
     ["trailer", "pages", "records", "keyspace", "members", "wal", "against-wal"];
 
 /// Renders the result of each check, followed by the expected checks that did not run.
-pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
+pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Html {
     let performed = &facts.verification.checks;
     let expected =
         STANDARD_CHECKS.into_iter().chain(input.position_in_wal_archive().map(|_| "replay"));
@@ -33,7 +33,7 @@ pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
     }
 }
 
-fn row(name: &str, status: &Markup, detail: &str) -> Markup {
+fn row(name: &str, status: &Html, detail: &str) -> Html {
     html! {
         tr {
             td data-check=(name) { b { (label(name)) } }
@@ -43,7 +43,7 @@ fn row(name: &str, status: &Markup, detail: &str) -> Markup {
     }
 }
 
-fn status_badge(status: CheckStatus) -> Markup {
+fn status_badge(status: CheckStatus) -> Html {
     match status {
         CheckStatus::Passed => html! { span.ok { "OK" } },
         CheckStatus::Warning => html! { b.warned { "warning" } },

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{count_of, path};
 use crate::{
@@ -16,7 +16,7 @@ const MAX_EVENTS: usize = 40;
 const MIN_BAR: f64 = 0.006;
 
 /// Renders the events. `commands` has the command line for each of them.
-pub fn section(answer: &Answer, commands: &[Option<String>]) -> Markup {
+pub fn section(answer: &Answer, commands: &[Option<String>]) -> Html {
     let all = answer.events.iter().zip(commands);
     let (mut unusual, routine): (Vec<_>, Vec<_>) = all.partition(|(event, _)| event.stands_out);
     let count = unusual.len();
@@ -62,7 +62,7 @@ pub fn section(answer: &Answer, commands: &[Option<String>]) -> Markup {
     }
 }
 
-fn item(event: &Event, command: Option<&str>, axis: Option<Axis>) -> Markup {
+fn item(event: &Event, command: Option<&str>, axis: Option<Axis>) -> Html {
     let circumstances = event.circumstances();
     html! {
         li {

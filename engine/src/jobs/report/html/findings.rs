@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     map::Picture,
@@ -24,7 +24,7 @@ pub fn findings(
     scope: &Scope,
     facts: &Facts<'_>,
     page_map: Option<(&Picture, &[Mark<'_>])>,
-) -> Markup {
+) -> Html {
     html! {
         section id=(scope.id("findings")) {
             h2 { "Findings" }
@@ -64,7 +64,7 @@ pub fn findings(
 }
 
 /// Renders the section on the files that were read.
-pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime) -> Markup {
+pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime) -> Html {
     let kind = match input.kind() {
         Kind::Snapshot => "etcd snapshot",
         Kind::Compressed => "compressed snapshot",

@@ -1,6 +1,6 @@
 //! Renders the top of an input's part: the next steps, warnings, and key figures.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{count_of, grouped, percent, revision, untrusted};
 use crate::{
@@ -16,13 +16,13 @@ const MAX_LISTED: usize = 16;
 
 /// Renders a command for copying, so it is never truncated. `diagnose` already quotes it for the
 /// shell; this makes invisible characters visible.
-fn command(command: &str) -> Markup {
+fn command(command: &str) -> Html {
     html! { bdi { (visible(command.as_bytes())) } }
 }
 
 /// Renders the next steps, or nothing if there are none. Intact inputs get no steps for
 /// emergencies, because those move data.
-pub fn next_steps(answer: &Answer) -> Markup {
+pub fn next_steps(answer: &Answer) -> Html {
     let is_healthy = super::verdict::is_healthy(answer);
     // With backups alone, every step assumes that the cluster is lost.
     let has_member = answer.members.iter().any(|member| member.role != MemberRole::Snapshot);
@@ -62,7 +62,7 @@ pub fn next_steps(answer: &Answer) -> Markup {
 }
 
 /// Says which parts of the page describe the files, and which the data that was rebuilt from them.
-pub fn rebuilt(rebuilt: &Rebuilt) -> Markup {
+pub fn rebuilt(rebuilt: &Rebuilt) -> Html {
     html! {
         p.lead {
             b { "Rebuilt: " } (untrusted(rebuilt.to_string().as_bytes())) ". "
@@ -73,7 +73,7 @@ pub fn rebuilt(rebuilt: &Rebuilt) -> Markup {
 
 /// Renders what the user must know before acting: entries not known to be committed, alarms, and
 /// auth.
-pub fn precautions(input: &Input, db: &DbFacts<'_>) -> Markup {
+pub fn precautions(input: &Input, db: &DbFacts<'_>) -> Html {
     html! {
         section.decides {
             h2 { "Before you start" }
@@ -88,7 +88,7 @@ pub fn precautions(input: &Input, db: &DbFacts<'_>) -> Markup {
 
 /// Renders how many applied WAL entries are not known to be committed, how many entries were left
 /// out, and the notable entries, which compact the history or change the membership.
-fn uncommitted(input: &Input) -> Markup {
+fn uncommitted(input: &Input) -> Html {
     let Some(report) = input.wal_replay() else {
         return match input.located().member {
             Some(_) => html! { "unknown: the WAL was not applied" },
@@ -126,7 +126,7 @@ fn uncommitted(input: &Input) -> Markup {
 }
 
 /// Renders the active alarms, each with its member and its effect on the cluster.
-fn alarms(db: &DbFacts<'_>) -> Markup {
+fn alarms(db: &DbFacts<'_>) -> Html {
     let Some(alarms) = &db.alarms else { return html! { "unknown: they cannot be read" } };
     html! {
         @if alarms.is_empty() { "none" }
@@ -151,7 +151,7 @@ fn alarms(db: &DbFacts<'_>) -> Markup {
 }
 
 /// Renders whether authentication is on, and the numbers of users and roles.
-fn auth(db: &DbFacts<'_>) -> Markup {
+fn auth(db: &DbFacts<'_>) -> Html {
     let Some(auth) = &db.auth else { return html! { "unknown: it cannot be read" } };
     let users_and_roles = || {
         let users = count_of(auth.users as u64, "user", "users");
@@ -165,7 +165,7 @@ fn auth(db: &DbFacts<'_>) -> Markup {
 }
 
 /// Renders the key figures, such as the revision, the number of keys and the size.
-pub fn key_figures(db: &DbFacts<'_>) -> Markup {
+pub fn key_figures(db: &DbFacts<'_>) -> Html {
     let (counts, page_size) = (db.map.counts(), db.store.db().page_size());
     let total = db.store.db().size_bytes();
     let free = counts.free.saturating_mul(page_size);

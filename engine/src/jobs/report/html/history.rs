@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     scope::Scope,
@@ -81,7 +81,7 @@ impl<'t> Axis<'t> {
 }
 
 /// Renders the section on history, or nothing if there are no writes.
-pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Markup {
+pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Html {
     let timeline = &db.readable.timeline;
     let axis = Axis::new(timeline);
     let records = |stretch: &Stretch| stretch.puts.saturating_add(stretch.deletions);

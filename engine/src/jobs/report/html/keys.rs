@@ -1,6 +1,6 @@
 //! Renders the sections on the largest keys and on buckets.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     scope::Scope,
@@ -12,7 +12,7 @@ use crate::{base::text::size, jobs::report::DbFacts, keyspace::mvcc::stats::KeyU
 const MAX_BUCKETS: usize = 64;
 
 /// Renders the section on the largest keys and those with the most writes.
-pub fn keys(scope: &Scope, db: &DbFacts<'_>) -> Markup {
+pub fn keys(scope: &Scope, db: &DbFacts<'_>) -> Html {
     let Ok(usage) = &db.usage else { return html! {} };
     if usage.largest.is_empty() {
         return html! {};
@@ -44,7 +44,7 @@ pub fn keys(scope: &Scope, db: &DbFacts<'_>) -> Markup {
 }
 
 /// Renders a list item with a bar. The bar's length is the ratio of `amount` to `max_amount`.
-pub fn ranked_item(key: &[u8], label: &str, amount: u64, max_amount: u64) -> Markup {
+pub fn ranked_item(key: &[u8], label: &str, amount: u64, max_amount: u64) -> Html {
     let share = (amount as f64 / max_amount.max(1) as f64 * 100.0).min(100.0);
     html! {
         li {
@@ -55,7 +55,7 @@ pub fn ranked_item(key: &[u8], label: &str, amount: u64, max_amount: u64) -> Mar
 }
 
 /// Renders the section on buckets.
-pub fn buckets(scope: &Scope, db: &DbFacts<'_>) -> Markup {
+pub fn buckets(scope: &Scope, db: &DbFacts<'_>) -> Html {
     let page_size = db.store.db().page_size();
     let buckets = db.map.buckets();
     html! {

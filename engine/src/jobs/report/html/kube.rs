@@ -7,7 +7,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     keys::ranked_item,
@@ -35,7 +35,7 @@ const HEIGHT: f64 = 100.0;
 const FINGERPRINT_CHARS: usize = 8;
 
 /// Renders the section that counts the objects by resource and by namespace.
-pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
+pub fn objects(scope: &Scope, facts: &KubeFacts) -> Html {
     let count = |by_namespace: &BTreeMap<String, u64>| {
         by_namespace.values().fold(0_u64, |sum, n| sum.saturating_add(*n))
     };
@@ -93,7 +93,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
 }
 
 /// Renders the namespaces with the most objects of a resource.
-fn top_namespaces(by_namespace: &BTreeMap<String, u64>) -> Markup {
+fn top_namespaces(by_namespace: &BTreeMap<String, u64>) -> Html {
     let mut sorted: Vec<_> = by_namespace.iter().collect();
     sorted.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     html! {
@@ -110,14 +110,14 @@ fn namespace_label(name: &str) -> &str {
 }
 
 /// Says how many of `length` items a list leaves out, or nothing if it has them all.
-fn omitted_note(length: usize) -> Markup {
+fn omitted_note(length: usize) -> Html {
     html! {
         @if let Some(more @ 1..) = length.checked_sub(MAX_LISTED) { p.lead { "and " (count_of(more as u64, "other", "others")) } }
     }
 }
 
 /// Renders the writes of each field manager over time as stacked bars, or nothing without writes.
-pub fn writers(scope: &Scope, history: &History) -> Markup {
+pub fn writers(scope: &Scope, history: &History) -> Html {
     let total = |counts: &[u64]| counts.iter().fold(0_u64, |sum, n| sum.saturating_add(*n));
     let mut managers: Vec<_> = history
         .writes
@@ -193,7 +193,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
 }
 
 /// Renders the section on deleted objects.
-pub fn deleted(scope: &Scope, history: &History) -> Markup {
+pub fn deleted(scope: &Scope, history: &History) -> Html {
     let History { deletions, events, deleted, .. } = history;
     if *deletions == 0 && *events == 0 {
         return html! {};
@@ -235,7 +235,7 @@ fn interval(written: &Bounds) -> String {
 }
 
 /// Renders the section on certificates. `now` decides which of them have expired.
-pub fn certificates(scope: &Scope, facts: &KubeFacts, now: SystemTime) -> Markup {
+pub fn certificates(scope: &Scope, facts: &KubeFacts, now: SystemTime) -> Html {
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let certificates = &facts.certificates;
     if certificates.is_empty() && facts.closed.is_empty() {

@@ -1,6 +1,6 @@
 //! Renders the section on members and the WAL.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     scope::Scope,
@@ -20,7 +20,7 @@ const MAX_MEMBERS: usize = 64;
 const MAX_URLS: usize = 8;
 
 /// Renders the section on members and the WAL.
-pub fn member(scope: &Scope, input: &Input, db: &DbFacts<'_>) -> Markup {
+pub fn member(scope: &Scope, input: &Input, db: &DbFacts<'_>) -> Html {
     let own_id = input.wal().and_then(|wal| wal.metadata).map(|metadata| metadata.node_id());
     let conf_state = input.conf_state(&db.meta);
     let cluster = input.wal().and_then(|wal| wal.metadata).map(|metadata| metadata.cluster_id());
@@ -43,7 +43,7 @@ pub fn member(scope: &Scope, input: &Input, db: &DbFacts<'_>) -> Markup {
 }
 
 /// Renders the name, role, id and URLs of a member. `own_id` is the member whose WAL was read.
-fn card(member: &Member, own_id: Option<u64>, conf_state: Option<&ConfState>) -> Markup {
+fn card(member: &Member, own_id: Option<u64>, conf_state: Option<&ConfState>) -> Html {
     let is_voter = conf_state.map(|conf_state| conf_state.voters.contains(&member.id.0));
     let is_own = own_id == Some(member.id.0);
     let url_list = |urls: &[String]| {
@@ -69,7 +69,7 @@ fn card(member: &Member, own_id: Option<u64>, conf_state: Option<&ConfState>) ->
 
 /// Renders the entries of the WAL, how it ends, and the number of its files. Without a WAL, this
 /// only says which entries the db contains.
-fn wal_summary(input: &Input, db: &DbFacts<'_>) -> Markup {
+fn wal_summary(input: &Input, db: &DbFacts<'_>) -> Html {
     let index = db.meta.consistent_index;
     let format_index = |index: Option<u64>| index.map_or_else(|| "unknown".to_owned(), grouped);
     let Some(wal) = input.wal() else {
@@ -107,7 +107,7 @@ fn wal_summary(input: &Input, db: &DbFacts<'_>) -> Markup {
 
 /// Renders how many entries of the WAL the db contains, how many others are committed, and how many
 /// are not known to be.
-fn entry_bar(input: &Input, wal: &WalFacts, consistent_index: Option<u64>) -> Markup {
+fn entry_bar(input: &Input, wal: &WalFacts, consistent_index: Option<u64>) -> Html {
     let (Some(first), Some(last)) = (wal.first_index, wal.last_index) else {
         return html! { p.lead { "The WAL contains no entries." } };
     };

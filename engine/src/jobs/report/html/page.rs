@@ -6,7 +6,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -82,7 +82,7 @@ pub fn page(report: &Report<Section>, details: &dyn Fn(&Event) -> Option<String>
 }
 
 /// Returns the document around `body`. `title` must be safe to show.
-fn document(title: &str, body: &Markup) -> String {
+fn document(title: &str, body: &Html) -> String {
     let script_hash = STANDARD.encode(Sha256::digest(SCRIPT.as_bytes()));
     // Forbids the page to load or send anything, and to run any script except the one below.
     let policy = format!(
@@ -98,7 +98,7 @@ fn document(title: &str, body: &Markup) -> String {
                 meta name="referrer" content="no-referrer";
                 meta name="robots" content="noindex";
                 title { "etcd report: " (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 main {
@@ -109,7 +109,7 @@ fn document(title: &str, body: &Markup) -> String {
                     "Created by etcdsnap " (env!("CARGO_PKG_VERSION"))
                     ". This page is self-contained and makes no network requests."
                 }
-                script { (PreEscaped(SCRIPT)) }
+                script { (Html::from_already_escaped_const(SCRIPT)) }
             }
         }
     };

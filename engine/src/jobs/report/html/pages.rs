@@ -1,6 +1,6 @@
 //! Renders the section with the page map.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     map::{self, Picture},
@@ -16,7 +16,7 @@ const MAX_SQUARE_PIXELS: u64 = 20;
 const SQUARE_CENTRE: f64 = 0.44;
 
 /// Renders the section with the page map.
-pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark<'_>]) -> Markup {
+pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark<'_>]) -> Html {
     let names = serde_json::to_string(&map::kind_names()).unwrap_or_default();
     let page_size = super::text::page_size(file.meta.page_size.into());
     let max_width = picture.columns.saturating_mul(MAX_SQUARE_PIXELS);
@@ -55,7 +55,7 @@ pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark
 }
 
 /// Renders a frame around the cell of a finding, which links to the finding.
-fn finding_frame(scope: &Scope, mark: &Mark<'_>, picture: &Picture) -> Markup {
+fn finding_frame(scope: &Scope, mark: &Mark<'_>, picture: &Picture) -> Html {
     let (x, y) = mark.cell;
     let class = match mark.finding.severity {
         Severity::Damage => "mark damage",

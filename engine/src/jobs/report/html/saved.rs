@@ -1,6 +1,6 @@
 //! Renders the section on what `salvage` would recover from a damaged file.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     scope::Scope,
@@ -9,7 +9,7 @@ use super::{
 use crate::forensics::salvage::Report;
 
 /// Renders the section. `saved` is `None` if salvage recognises no part of a key space.
-pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {
+pub fn section(scope: &Scope, saved: Option<&Report>) -> Html {
     html! {
         section id=(scope.id("saved")) {
             h2 { "What can be salvaged" }
@@ -23,7 +23,7 @@ pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {
 }
 
 /// Renders how many records salvage would save, and what would be lost.
-fn salvage_summary(report: &Report) -> Markup {
+fn salvage_summary(report: &Report) -> Html {
     let lost = report.pages.lost.iter().map(|lost| lost.count);
     let lost_pages = lost.fold(0_u64, u64::saturating_add);
     let kept = report.records.tree.saturating_add(report.records.found);

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 #[cfg(feature = "kube")]
 use super::kube;
@@ -23,7 +23,7 @@ use crate::{
 pub struct Section {
     judgement: Judgement,
     /// Everything except the name and the verdict.
-    pub(super) content: Markup,
+    pub(super) content: Html,
 }
 
 impl Section {
@@ -56,7 +56,7 @@ pub fn judgement(part: &Part<Section>) -> Judgement {
 }
 
 /// Renders the name of one of the inputs, and the verdict on it.
-pub fn heading(part: &Part<Section>) -> Markup {
+pub fn heading(part: &Part<Section>) -> Html {
     html! {
         h1 { (path(&part.path)) }
         (judgement(part).render())
@@ -69,7 +69,7 @@ fn topic_sections(
     input: &Input,
     facts: &Facts<'_>,
     now: SystemTime,
-) -> Vec<(&'static str, &'static str, Markup)> {
+) -> Vec<(&'static str, &'static str, Html)> {
     let picture =
         facts.file_pages.as_ref().map(|file| Picture::new(&file.map, file.meta.high_water_mark.0));
     let marks = picture.as_ref().map(|picture| marks::marks(facts, picture)).unwrap_or_default();
@@ -106,9 +106,9 @@ fn topic_sections(
             _ => html! {},
         };
         // The layout of an intact file rarely matters to the reader.
-        let folded = |title: &str, part: Markup| match has_problems || part.0.is_empty() {
-            true => part,
-            false => html! { details.folded { summary { (title) } (part) } },
+        let folded = |title: &str, part: Html| match unless_empty(part) {
+            Some(part) if !has_problems => html! { details.folded { summary { (title) } (part) } },
+            part => part.unwrap_or_default(),
         };
         parts.extend([
             ("space", "Space", space::space(scope, db)),
@@ -125,6 +125,11 @@ fn topic_sections(
         ("evidence", "Evidence", findings::evidence(scope, input, facts, now)),
     ]);
 
-    parts.retain(|(_, _, part)| !part.0.is_empty());
-    parts
+    let parts = parts.into_iter();
+    parts.filter_map(|(anchor, name, part)| Some((anchor, name, unless_empty(part)?))).collect()
+}
+
+fn unless_empty(part: Html) -> Option<Html> {
+    let text = part.into_string();
+    (!text.is_empty()).then(|| Html::from_already_escaped(text))
 }

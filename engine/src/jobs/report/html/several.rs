@@ -1,6 +1,6 @@
 //! Renders the page of several members: first the comparison, then the part of each member.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     head,
@@ -43,7 +43,7 @@ pub fn title(answer: &Answer, parts: &[Part<Section>]) -> String {
 }
 
 /// Renders the page of several inputs, which are numbered from 1.
-pub fn body(answer: &Answer, parts: &[Part<Section>], events: &Markup) -> Markup {
+pub fn body(answer: &Answer, parts: &[Part<Section>], events: &Html) -> Html {
     html! {
         h1 { (title(answer, parts)) }
         (Judgement::together(answer).render())
@@ -79,7 +79,7 @@ fn anchor(number: usize) -> String {
 }
 
 /// Renders the row of input `number` in the table of all inputs.
-fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
+fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Html {
     let judgement = judgement(part);
     let cell = |name: &str, value: Option<String>| {
         html! { td.num { span.th { (name) " " } (value.unwrap_or_else(|| "-".to_owned())) } }
@@ -106,7 +106,7 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
 }
 
 /// Renders the quorum, and the findings from the comparison of the members.
-fn cluster_section(answer: &Answer) -> Markup {
+fn cluster_section(answer: &Answer) -> Html {
     let is_cluster_wide =
         |finding: &&Finding| !answer.members.iter().any(|member| member.findings.contains(finding));
     let findings: Vec<&Finding> = answer.findings.iter().filter(is_cluster_wide).collect();
@@ -137,7 +137,7 @@ fn cluster_section(answer: &Answer) -> Markup {
 }
 
 /// Renders how many voters are present and intact, and how far their WALs agree.
-fn quorum_facts(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
+fn quorum_facts(answer: &Answer, quorum: &QuorumAnswer) -> Html {
     let id_list = |ids: &[String]| {
         let mut shown = ids.get(..MAX_IDS).unwrap_or(ids).join(", ");
         if ids.len() > MAX_IDS {

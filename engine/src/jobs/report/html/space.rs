@@ -1,6 +1,6 @@
 //! Renders how the file's bytes are used, and how much compaction and defragmentation would free.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     scope::Scope,
@@ -11,7 +11,7 @@ use super::{
 use crate::{base::text::size, jobs::report::DbFacts};
 
 /// Renders the section on space.
-pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Markup {
+pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Html {
     let shares = shares(db);
     let total = shares.iter().fold(0_u64, |sum, share| sum.saturating_add(share.bytes));
     html! {

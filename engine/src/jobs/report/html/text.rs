@@ -5,7 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::base::{
     text::{cut_between_words, visible},
@@ -76,7 +76,7 @@ pub fn time(instant: SystemTime) -> String {
 
 /// Renders untrusted text, such as a key, a name, an address or a message. The `bdi` element keeps
 /// right-to-left text from reordering its surroundings.
-pub fn untrusted(text: &[u8]) -> Markup {
+pub fn untrusted(text: &[u8]) -> Html {
     html! { bdi { (untrusted_plain(text)) } }
 }
 
@@ -87,7 +87,7 @@ pub fn untrusted_plain(text: &[u8]) -> String {
 }
 
 /// Renders a path.
-pub fn path(path: &Path) -> Markup {
+pub fn path(path: &Path) -> Html {
     html! { bdi { (truncated(path.display().to_string().as_bytes(), MAX_PATH_BYTES)) } }
 }
 

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     keys::ranked_item,
@@ -90,7 +90,7 @@ impl Tile {
 
 /// Renders the treemap, its legend and the list of the largest prefixes, or nothing if the database
 /// is empty.
-pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
+pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Html {
     let prefixes = match &db.usage {
         Ok(usage) => &usage.prefixes,
         Err(_) => &db.readable.prefixes,
@@ -143,7 +143,7 @@ pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
 }
 
 /// Renders the list of the largest prefixes, because not every tile has room for its label.
-fn prefix_list(prefixes: &[PrefixUse<'_>]) -> Markup {
+fn prefix_list(prefixes: &[PrefixUse<'_>]) -> Html {
     let mut sorted: Vec<&PrefixUse<'_>> = prefixes.iter().collect();
     sorted.sort_by_key(|prefix_use| Reverse(prefix_use.tally.bytes()));
     let max_bytes = sorted.first().map_or(1, |prefix_use| prefix_use.tally.bytes());
@@ -313,7 +313,7 @@ fn describe(tile: &Tile, total: Option<u64>) -> String {
 
 /// Renders `tile` at `rect`. An expanded group shows its children, and any other tile shades the
 /// share that is history. `aspect` is that of the whole treemap, and `total` is its size in bytes.
-fn render_tile(tile: &Tile, rect: Rect, is_expanded: bool, aspect: f64, total: u64) -> Markup {
+fn render_tile(tile: &Tile, rect: Rect, is_expanded: bool, aspect: f64, total: u64) -> Html {
     let Rect { x, y, w, h } = rect;
     let Weight { bytes, history_bytes, .. } = tile.weight;
     let style = format!("left:{x:.3}%;top:{y:.3}%;width:{w:.3}%;height:{h:.3}%");

@@ -1,6 +1,6 @@
 //! Renders the verdict at the top of a page, with the reason for it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{MAX_PATH_BYTES, count_of, truncated, untrusted_plain};
 use crate::{
@@ -117,7 +117,7 @@ impl Judgement {
     }
 
     /// Renders the verdict.
-    pub fn render(&self) -> Markup {
+    pub fn render(&self) -> Html {
         html! {
             div class={ "verdict " (self.level.css_class()) } {
                 span.dot {}
