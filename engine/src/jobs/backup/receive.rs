@@ -190,6 +190,11 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space.
     pub fn expect(&self, sender: Sender, direct_copy: bool) -> Result<Expected, Error> {
+        let planned = self.require_space(&sender)?;
+        Ok(Expected { output: self.0.destination.output.clone(), planned, sender, direct_copy })
+    }
+
+    fn require_space(&self, sender: &Sender) -> Result<Planned, Error> {
         let SaveJob { destination, output_filesystem, zstd_level, options, .. } = &self.0;
         let planned = destination.space_requirement(
             output_filesystem.as_ref(),
@@ -198,7 +203,7 @@ impl<'r> Receiver<'r> {
         if zstd_level.is_none() && !options.compact {
             planned.check()?;
         }
-        Ok(Expected { output: destination.output.clone(), planned, sender, direct_copy })
+        Ok(planned)
     }
 
     /// Begins an attempt. If it is dropped before it has finished, it leaves nothing behind.
@@ -206,7 +211,8 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space, or no file can be created.
     pub fn begin(&self, sender: Sender) -> Result<Transfer<'_>, Error> {
-        let (job, Expected { output, sender, .. }) = (&self.0, self.expect(sender, false)?);
+        self.require_space(&sender)?;
+        let job = &self.0;
         let is_plain = job.zstd_level.is_none() && !job.options.compact && !job.options.read_back;
         let file = match job.destination.file_target().filter(|_| is_plain) {
             Some(target) => ReceiveFile::Output(Stage::of(target)?, Vec::new()),
@@ -214,7 +220,9 @@ impl<'r> Receiver<'r> {
                 let spool = job.options.reading.unpacking.spool();
                 let spool =
                     spool.and_then(|mut spool| spool.reserve(sender.db_bytes).map(|()| spool));
-                ReceiveFile::Temporary(spool.map_err(archive_error_at(&output.path))?)
+                ReceiveFile::Temporary(
+                    spool.map_err(archive_error_at(&job.destination.output.path))?,
+                )
             }
         };
 
