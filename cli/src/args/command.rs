@@ -160,7 +160,7 @@ pub enum Command {
     Restore(Box<Restore>),
     /// Write a smaller copy without free pages, and optionally compact its history.
     #[command(
-        after_help = "Compacting a snapshot produces a snapshot. Compacting a db or data dir produces a db. Do not replace a member's db with the copy, because the copy may contain uncommitted writes from the WAL. To shrink a member's db, use `defrag`.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
+        after_help = "Compacting a db file produces a db, and compacting any other input produces a snapshot. Do not replace a member's db with the copy, because the copy may contain uncommitted writes from the WAL. To shrink a member's db, use `defrag`.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
     )]
     Compact(Compact),
     /// Defragment the db of a stopped member in place, like `etcdutl defrag`.

@@ -43,7 +43,7 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
             "note: {number} is the name of the output file. To compact the history up to that revision, add --compaction {number}"
         ));
     }
-    if compacted.kind == Kind::Db {
+    if compacted.kind == Kind::Db || compacted.state.report.is_some() {
         warn_against_replacing(context, &compacted);
     }
 
@@ -82,8 +82,9 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     }))
 }
 
-/// Warns that the copy must not replace a member's db. It looks like one, but may contain entries
-/// that the cluster has since overwritten, or a different history.
+/// Warns that the copy must not replace a member's db. etcd would open it, even with the checksum of
+/// a snapshot, but it may contain entries that the cluster has since overwritten, or a different
+/// history.
 fn warn_against_replacing(context: &Context, compacted: &Compacted) {
     let warning = "warning: do not replace a member's db with this copy, because the member could then diverge from its cluster. \
                    To shrink the db of a stopped member, run `etcdsnap defrag --data-dir DIR`";
