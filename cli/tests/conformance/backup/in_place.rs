@@ -90,7 +90,9 @@ fn large(dir: &Path) -> Result<()> {
         desk.ok("etcdsnap restore s.zst --data-dir ours >&2; sed -n 's/wchar: //p' /proc/$$/io")?;
     ensure!(written.trim().parse::<u64>()? < size * 5 / 4, "restore wrote {written} bytes");
     desk.ok("etcdsnap restore s.db --data-dir plain; cmp {ours,plain}/member/snap/db")?;
-    let written = desk.ok("etcdsnap restore - --data-dir piped < s.db >&2; sed -n 's/wchar: //p' /proc/$$/io; cmp {piped,plain}/member/snap/db")?;
+    // A bump rewrites the db, so only a restore without one can keep the file that it has received.
+    desk.ok("etcdsnap restore s.db --data-dir copied --bump-revision 0")?;
+    let written = desk.ok("etcdsnap restore - --data-dir piped --bump-revision 0 < s.db >&2; sed -n 's/wchar: //p' /proc/$$/io; cmp {piped,copied}/member/snap/db")?;
     ensure!(written.trim().parse::<u64>()? < size * 5 / 4, "restore - wrote {written} bytes");
     let etcdctl = programs(Line::V37)?.etcdctl.display();
     let ask = |serving: &Serving, script: &str| {
@@ -110,7 +112,7 @@ fn large(dir: &Path) -> Result<()> {
     let whole = "c get /registry/p --prefix --limit 30 --sort-by VALUE; c endpoint hashkv";
     ensure!(ask(&packed, whole)? == ask(&plain, whole)?, "another order or hash");
     ensure!(packed.unnamed_bytes()? == size, "a hash needs the pages, so the test must see a copy");
-    desk.flip("s.zst", |len| len / 2)?;
+    desk.ok("printf changed | dd of=s.zst bs=1 seek=100000 conv=notrunc")?;
     ensure!(ask(&packed, "c get any").is_err(), "a changed file is still served");
     Ok(())
 }

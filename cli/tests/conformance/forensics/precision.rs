@@ -207,7 +207,7 @@ impl Case<'_> {
 
     fn salvage(&mut self, db: &Path, dir: &Path) -> Result<()> {
         let Self { truth, row, .. } = *self;
-        let saved = Saved::of(db, dir, truth.writes, &[])?;
+        let saved = Saved::of(db, dir, truth.writes, &[ours::NO_WAL])?;
         let claims = states(truth.writes, |key| saved.records.contains_key(key));
         for (&key, &is_exact) in &saved.records {
             let claim = claims.get(&key).context("a record that no client wrote")?;

@@ -124,7 +124,10 @@ fn samples(line: Line, dir: &Path) -> Result<()> {
     for round in 0..count() {
         let (bytes, what) = log.hurt(&mut rng, (round + line as usize * 3) % 8);
         fs::write(&log.path, &bytes)?;
-        let own = ours::hashkv(data_dir, 0, &[]);
+        let own = match bytes.len() < log.bytes.len() {
+            true => ours::hashkv_of_cut_wal(data_dir),
+            false => ours::hashkv(data_dir, 0, &[]),
+        };
         let copy = dir.join("copy");
         copy_tree(data_dir, &copy)?;
         let started = Member::start(Spec::single(line, &copy, &free_url()?));

@@ -364,6 +364,11 @@ fn damaged(subject: &Subject, thorough: bool, dir: &Path) -> Result<Seen> {
     if alone.code == Some(0) {
         return Ok(Seen::Whole);
     }
+    // With one meta page left, etcd opens the db and applies the log to it.
+    if advice.verdict == "healthy" && ours::diagnosed(data_dir)?.contains(&"torn-meta".to_owned()) {
+        followed(subject, dir)?;
+        return Ok(Seen::Rebuilt);
+    }
     ensure!(advice.verdict == "recoverable", "the db is damaged, the log complete: {}", advice.ran);
     ensure!(read.code == Some(0), "{read}");
     Ok(Seen::Rebuilt)

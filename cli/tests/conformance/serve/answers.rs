@@ -549,7 +549,9 @@ fn useless_clients() -> Result<()> {
         "{memory} bytes of memory for {} clients",
         clients.len()
     );
-    let ran = ask(Line::V36, &serving.url, &["get", "", "--prefix", "--limit=1"])?;
+    // The useless clients keep their places for 10 seconds, which is longer than etcdctl waits by default.
+    let get = ["get", "", "--prefix", "--limit=1", "--dial-timeout=60s", "--command-timeout=60s"];
+    let ran = ask(Line::V36, &serving.url, &get)?;
     ensure!(ran.code == Some(0), "{ran}");
     for (number, mut client) in clients.into_iter().enumerate() {
         client.set_read_timeout(Some(Duration::from_secs(60)))?;

@@ -198,6 +198,14 @@ pub fn hashkv(path: &Path, revision: i64, more: &[&str]) -> Result<HashKv> {
     serde_json::from_slice(&ran.stdout).with_context(|| format!("{ran}"))
 }
 
+/// Returns the latest HashKV of a member whose last WAL segment is shorter than etcd allocates it. Such a file may be an
+/// incomplete copy, so the answer must have exit code 1 and say so.
+pub fn hashkv_of_cut_wal(path: &Path) -> Result<HashKv> {
+    let ran = etcdsnap(&words(&["hashkv", "-w", "json"], path, &[]))?;
+    ensure!(ran.code == Some(1) && ran.stderr_text().contains("[torn-wal]"), "{ran}");
+    serde_json::from_slice(&ran.stdout).with_context(|| format!("{ran}"))
+}
+
 /// Runs `save --data-dir FROM OUT`. `from` may be a data dir or a db file.
 pub fn save(from: &Path, out: &Path, more: &[&str]) -> Result<Ran> {
     etcdsnap(&save_args(from, out, more))

@@ -46,7 +46,12 @@ impl Desk {
 
     /// Runs a command of `etcdsnap` that must succeed, and returns its JSON.
     pub fn json(&self, words: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&self.ok(&format!("etcdsnap {words} -w json"))?)?)
+        self.json_with_code(words, 0)
+    }
+
+    /// Runs a command of `etcdsnap` that must exit with `code`, and returns its JSON.
+    pub fn json_with_code(&self, words: &str, code: i32) -> Result<Value> {
+        Ok(serde_json::from_str(&self.expect(&format!("etcdsnap {words} -w json"), code, &[])?)?)
     }
 
     /// Changes the byte of a file that `at` chooses from its length.

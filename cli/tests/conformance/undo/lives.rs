@@ -42,13 +42,13 @@ pub(super) fn meanwhile(member: Member, desk: &Desk, script: &str) -> Result<Mem
 }
 
 /// Follows the warning of a restore that goes back to `moment`, with a bump that is too small.
-fn the_advised_bump_is_enough(desk: &Desk, moment: &str) -> Result<()> {
+fn the_advised_bump_is_enough(desk: &Desk, moment: &str, code: i32) -> Result<()> {
     let restore =
         format!("restore a {moment} --data-dir r --dry-run --mark-compacted --bump-revision");
-    let findings = desk.json(&format!("{restore} 20"))?["findings"].to_string();
+    let findings = desk.json_with_code(&format!("{restore} 20"), code)?["findings"].to_string();
     let advice = findings.split_once("raise the revision by ").context("no warning")?.1;
-    let restored =
-        desk.json(&format!("{restore} {}", advice.split(' ').next().unwrap_or_default()))?;
+    let bump = advice.split(|it: char| !it.is_ascii_digit()).next().unwrap_or_default();
+    let restored = desk.json_with_code(&format!("{restore} {bump}"), code)?;
     ensure!(int(&restored["revision"])? > int(&desk.json("status a")?["revision"])?, "{restored}");
     ensure!(!restored.to_string().contains("revision-lower"), "{restored}");
     Ok(())
@@ -76,20 +76,21 @@ fn breaks(dir: &Path) -> Result<()> {
     fill_segment()?;
     caught_up(&desk, "a")?;
     archiver.stop()?;
+    // The archiver did not run at that time, so the archive cannot tell whether the second put came before it.
     desk.expect(
         &format!("etcdsnap get a gone --before {paused}"),
-        0,
+        1,
         &["first", "may be missing writes made before", "an interval of"],
     )?;
-    desk.expect(&format!("etcdsnap get a gone --at {paused}"), 0, &["second"])?;
+    desk.expect(&format!("etcdsnap get a gone --at {paused}"), 1, &["second", "[archive-gap]"])?;
     desk.expect(
         &format!("etcdsnap diff a --from {early} --to {paused} --prefix gone --values"),
         1,
         &["first", "second", "1 changed"],
     )?;
     ensure!(spans(&desk, "a")?.len() == 1);
-    the_advised_bump_is_enough(&desk, &format!("--before {paused}"))?;
-    the_advised_bump_is_enough(&desk, "--rev 3")?;
+    the_advised_bump_is_enough(&desk, &format!("--before {paused}"), 1)?;
+    the_advised_bump_is_enough(&desk, "--rev 3", 0)?;
 
     gateway.call("kv/deleterange", &json!({"key": key(b"gone")}))?;
     let revision = fill_segment()?;
@@ -116,13 +117,14 @@ fn breaks(dir: &Path) -> Result<()> {
         member,
         &desk,
         &format!(
-            "rm -r data; etcdsnap restore a --before {paused} --data-dir data --bump-revision 1000000000 --mark-compacted {flags}"
+            "rm -r data; etcdsnap restore a --before {paused} --data-dir data --bump-revision 1000000000 --mark-compacted {flags} || test $? = 1"
         ),
     )?;
     put(&member.gateway(), "new", "")?;
     caught_up(&desk, "a")?;
     archiver.stop()?;
-    let again = desk.json(&format!("recover a --before {paused} --all-members again"))?;
+    let again =
+        desk.json_with_code(&format!("recover a --before {paused} --all-members again"), 1)?;
     ensure!(int(&again["revision"])? > 2_000_000_000, "{again}");
     desk.expect(
         "etcdsnap save a s.db; etcdsnap recover a s.db --rev 3 --data-dir r",
