@@ -7,7 +7,7 @@ use super::{
     facts::{EncryptionKeys, Facts, gather},
 };
 use crate::{
-    base::progress::Progress,
+    base::{os::SystemFault, progress::Progress},
     error::Error,
     input::member::{Options, retry_while_files_change},
     jobs::require_enough_memory,
@@ -29,7 +29,8 @@ use crate::{
 /// Kubernetes objects.
 ///
 /// # Errors
-/// If no input can be read, the encryption configuration is invalid, or the work was interrupted.
+/// If no input can be read, the disk fails while the history is read, the encryption configuration
+/// is invalid, or the work was interrupted.
 pub fn report<T>(
     paths: &[PathBuf],
     reading: &Options,
@@ -103,7 +104,12 @@ fn collect_report<T>(
     let readable = parts.iter().filter(|part| part.read.is_ok()).map(|part| part.path.clone());
     let events = what_happened_given(&answer, &Vec::from_iter(readable), reading, progress);
     progress.go_on()?;
-    Ok(Report { answer, parts, events: events.map_err(|error| words.sentence(&error)) })
+    let events = match events {
+        // The verdict would call the input intact, although its disk has just failed.
+        Err(error) if SystemFault::of(&error) == Some(SystemFault::DiskError) => return Err(error),
+        events => events.map_err(|error| words.sentence(&error)),
+    };
+    Ok(Report { answer, parts, events })
 }
 
 /// The summary of an input. It can be trusted only if the input's files did not change.
