@@ -135,7 +135,11 @@ fn storm(line: Line, dir: &Path) -> Result<()> {
         compare_content(&ours::content(&dir.join("r"), &[])?, content)
             .with_context(|| format!("revision {revision}"))?;
         ensure!(ours::hashkv(&dir.join("r"), 0, &[])? == *hash, "not {hash:?}");
-        let before = desk.json(&format!("hashkv a --before {sent}"))?;
+        // A killed archiver may take so long to start again that the archive has a gap at that time.
+        let words = format!("hashkv a --before {sent}");
+        let in_gap =
+            desk.run(&format!("etcdsnap {words}"))?.stderr_text().contains("[archive-gap]");
+        let before = desk.json_with_code(&words, i32::from(in_gap))?;
         ensure!(
             int(&before["hashRevision"])? < revision,
             "{before} has the later revision {revision}"
