@@ -64,6 +64,7 @@ pub fn memory_file() -> io::Result<File> {
     Err(unsupported())
 }
 
+/// Returns `None`, because the available memory is only known on Linux.
 pub fn free_memory() -> Option<u64> {
     None
 }
