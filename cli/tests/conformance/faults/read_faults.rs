@@ -41,8 +41,9 @@ const FAULTS: [(&str, Fault); 6] = [
 ];
 
 /// Cases that once had a defect at a few calls. A short run tries every call for them too.
-const ONCE_WRONG: [(&str, &str); 14] = [
+const ONCE_WRONG: [(&str, &str); 16] = [
     ("doctor in/data in/peer", "bad-map"),
+    ("report in/data in/peer -o out/r.html", "bad-map"),
     ("verify in/data --against-wal", "bad-maps"),
     ("doctor in/s.db", "bad-maps"),
     ("salvage in/data --output out/s.db", "bad-map"),
@@ -50,6 +51,7 @@ const ONCE_WRONG: [(&str, &str); 14] = [
     ("info in/s.zst", "EIO"),
     ("top in/data", "EIO"),
     ("repair-membership in/learners out/data", "bad-map"),
+    ("report in/s.zst -o out/r.html", "shrink"),
     ("keys in/s.db -w json", "shrink"),
     ("save in/s.db out/s.db", "shrink"),
     ("compact in/s.db out/s.db", "shrink"),
@@ -228,9 +230,10 @@ impl<'c> Case<'c> {
         };
         // `doctor` continues a long cause on an indented line.
         if ran.said.replace("\n       ", " ").lines().any(explains) {
-            // These two go on with their other inputs.
+            // `list`, `doctor` and `report` go on with their other inputs.
             if self.words.starts_with("list ") && ran.code == 0
                 || self.words.starts_with("doctor in/data in/") && ran.code == 1
+                || self.words.starts_with("report in/data in/") && ran.code == 1
             {
                 return Ok("P");
             }

@@ -85,6 +85,7 @@ pub const GROUPS: &[Group] = &[
         row("salvage", "salvage PATH --output out/s.db", EACH),
         row("redact", "redact PATH out/s.db --seed a", EACH),
         row("report", "report PATH -o out/r.html", EACH),
+        row("report, of two", "report PATH in/peer -o out/r.html", "data"),
         row("serve", "serve PATH --listen 127.0.0.1:0 --scratch --save out/s.db", EACH),
     ] },
     Group { name: "shelves", setup: MEMBER, commands: &[

@@ -5,15 +5,19 @@ use std::path::{Path, PathBuf};
 use super::{
     answer::{Part, Report, Summary},
     facts::{EncryptionKeys, Facts, gather},
+    stamps::Stamps,
 };
 use crate::{
-    base::{os::SystemFault, progress::Progress},
+    base::progress::Progress,
     error::Error,
     input::member::{Options, retry_while_files_change},
     jobs::require_enough_memory,
     jobs::{
-        Input, Words, reading::ask::add_path_and_hint, recovery::several_inputs::Examiner,
-        refuse_moment, what_happened::what_happened_given,
+        Input, Words,
+        reading::ask::add_path_and_hint,
+        recovery::several_inputs::Examiner,
+        refuse_moment,
+        what_happened::{self, InputHistory, what_happened_given},
     },
     recovery::diagnose::{ServerStart, cluster::Examined},
 };
@@ -29,8 +33,7 @@ use crate::{
 /// Kubernetes objects.
 ///
 /// # Errors
-/// If no input can be read, the disk fails while the history is read, the encryption configuration
-/// is invalid, or the work was interrupted.
+/// If no input can be read, the encryption configuration is invalid, or the work was interrupted.
 pub fn report<T>(
     paths: &[PathBuf],
     reading: &Options,
@@ -45,8 +48,9 @@ pub fn report<T>(
     })
 }
 
-/// Diagnoses the inputs together, then summarizes each one. All of that is repeated if files
-/// change. Among several inputs, one that cannot be read becomes a part with the reason.
+/// Diagnoses the inputs together, summarizes each one, and reads their histories. All of that is
+/// repeated if files change. Among several inputs, one that cannot be read becomes a part with the
+/// reason.
 fn collect_report<T>(
     paths: &[PathBuf],
     reading: &Options,
@@ -58,11 +62,13 @@ fn collect_report<T>(
     let keys = EncryptionKeys::read(encryption_config)?;
     let readings = vec![reading.clone(); paths.len()];
     let mut examiner = Examiner::new(paths, &readings, progress, words);
-    let summarize = |index, input, start| {
-        summarize_input(index, (input, start), reading, &keys, progress, words, &show)
+    let summarize = |index, input, start, stamps| {
+        summarize_input(index, (input, start, stamps), reading, &keys, progress, words, &show)
     };
+    let options = what_happened::Options { reading: reading.clone(), ..Default::default() };
 
-    let (answer, attempts) = retry_while_files_change(|is_last| {
+    let (answer, reads) = retry_while_files_change(|is_last| {
+        let stamps = Vec::from_iter(paths.iter().map(|path| Stamps::before_opening(path)));
         let round = examiner.examine().map(|mut examined| {
             let answer = examiner.answer(&examined);
             // The comparison has added what it found about each input.
@@ -75,22 +81,37 @@ fn collect_report<T>(
                     .for_each(|it| it.findings.clone_from(&member.findings));
             }
             let start = |index: usize| answer.as_ref().ok()?.members.get(index)?.start.clone();
+            let stamps = |index: usize| stamps.get(index).cloned().unwrap_or_default();
             let inputs = examined.into_iter().enumerate();
-            let attempts =
-                Vec::from_iter(inputs.map(|(index, input)| summarize(index, input, start(index))));
+            let attempts = Vec::from_iter(
+                inputs.map(|(index, input)| summarize(index, input, start(index), stamps(index))),
+            );
             (answer, attempts)
         });
         let inputs = round.iter().flat_map(|(_, attempts)| attempts);
-        examiner
-            .check_inputs_unchanged(is_last, inputs.map(|attempt| attempt.input.as_deref()))
-            .then_some(round)
+        let inputs = inputs.map(|attempt| attempt.input.as_deref());
+        if !examiner.check_inputs_unchanged(is_last, inputs) {
+            return None;
+        }
+
+        let round = round.map(|(answer, attempts)| {
+            (answer, read_histories(attempts, paths, &options, progress))
+        });
+        let mut reads = round.iter().flat_map(|(_, reads)| reads);
+        let has_changed =
+            reads.any(|read| read.as_ref().is_err_and(Error::is_due_to_changed_files));
+        (is_last || !has_changed).then_some(round)
     })?;
     examiner.report_refused();
 
-    let mut parts = Vec::new();
-    for (SummaryAttempt { read, .. }, path) in attempts.into_iter().zip(paths) {
+    let (mut parts, mut histories) = (Vec::new(), Vec::new());
+    for (read, path) in reads.into_iter().zip(paths) {
         let read = match read {
-            Ok(read) => read,
+            Ok(Ok((summary, history))) => {
+                histories.push(history);
+                Ok(summary)
+            }
+            Ok(Err(why)) => Err(why),
             Err(error) if paths.len() > 1 && !progress.interrupted() => {
                 words.refused(path, &error);
                 Err(words.sentence(&error))
@@ -101,13 +122,10 @@ fn collect_report<T>(
     }
 
     let answer = answer?;
-    let readable = parts.iter().filter(|part| part.read.is_ok()).map(|part| part.path.clone());
-    let events = what_happened_given(&answer, &Vec::from_iter(readable), reading, progress);
-    progress.go_on()?;
-    let events = match events {
-        // The verdict would call the input intact, although its disk has just failed.
-        Err(error) if SystemFault::of(&error) == Some(SystemFault::DiskError) => return Err(error),
-        events => events.map_err(|error| words.sentence(&error)),
+    let events = if histories.is_empty() {
+        Err("no input can be read".to_owned())
+    } else {
+        what_happened_given(&answer, histories, &options).map_err(|error| words.sentence(&error))
     };
     Ok(Report { answer, parts, events })
 }
@@ -115,16 +133,44 @@ fn collect_report<T>(
 /// The summary of an input. It can be trusted only if the input's files did not change.
 struct SummaryAttempt<T> {
     input: Option<Input>,
-    /// The inner error says why the input was not diagnosed. The outer one is a failure to collect
-    /// its facts.
-    read: Result<Result<Summary<T>, String>, Error>,
+    /// `None` if a server has the files open. Its history may then be later than the summary.
+    stamps: Option<Stamps>,
+    read: Read<Summary<T>>,
+}
+
+/// The inner error says why an input was not diagnosed. The outer one is a failure to read it
+/// after that.
+type Read<T> = Result<Result<T, String>, Error>;
+
+/// Adds its history to each summary. If the disk fails or the files change meanwhile, the summary
+/// is no longer true, so that input fails.
+fn read_histories<T>(
+    attempts: Vec<SummaryAttempt<T>>,
+    paths: &[PathBuf],
+    options: &what_happened::Options,
+    progress: &dyn Progress,
+) -> Vec<Read<(Summary<T>, InputHistory)>> {
+    // This closes all inputs, so that their memory is free for the histories.
+    let closed = Vec::from_iter(attempts.into_iter().map(|attempt| (attempt.read, attempt.stamps)));
+    let mut reads = Vec::new();
+    for ((read, stamps), path) in closed.into_iter().zip(paths) {
+        reads.push(read.and_then(|summary| match summary {
+            Ok(summary) => {
+                let history = InputHistory::read(path, options, progress)?;
+                stamps.as_ref().map_or(Ok(()), Stamps::check)?;
+                Ok(Ok((summary, history.require_working_disk()?)))
+            }
+            Err(why) => Ok(Err(why)),
+        }));
+    }
+    reads
 }
 
 /// Collects the facts about an examined input and passes them to `show`. The result keeps the input
 /// open, so that the caller can check whether its files have changed.
 fn summarize_input<T>(
     index: usize,
-    (examined, start): (Examined, Option<ServerStart>),
+    (examined, start, stamps): (Examined, Option<ServerStart>, Stamps),
     reading: &Options,
     keys: &EncryptionKeys,
     progress: &dyn Progress,
@@ -136,6 +182,7 @@ fn summarize_input<T>(
         (_, diagnosis) => {
             return SummaryAttempt {
                 input: None,
+                stamps: None,
                 read: Ok(Err(diagnosis.err().unwrap_or_default())),
             };
         }
@@ -154,5 +201,6 @@ fn summarize_input<T>(
     let read =
         facts.map(|facts| Summary::new(&input, reading, &facts, show(index, &input, &facts)));
     let read = read.map(Ok).map_err(|error| add_path_and_hint(&input, error));
-    SummaryAttempt { input: Some(input), read }
+    let stamps = (!input.is_running()).then(|| stamps.with_files_of(&input));
+    SummaryAttempt { input: Some(input), stamps, read }
 }

@@ -12,6 +12,7 @@ pub mod html;
 mod kube;
 mod look;
 mod saved;
+mod stamps;
 
 pub use super::reading::files::FileFact;
 pub use answer::{Part, Report, Summary};

@@ -40,4 +40,4 @@ pub use details::{Details, View};
 pub use event::{AccessChange, Changes, Event, EventKind, Member, MembershipChange, Part, Span};
 pub use keys::Keys;
 pub use several_inputs::what_happened;
-pub(crate) use several_inputs::what_happened_given;
+pub(crate) use several_inputs::{InputHistory, what_happened_given};

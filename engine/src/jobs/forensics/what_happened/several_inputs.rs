@@ -16,10 +16,10 @@ use super::{
 use crate::{
     base::{
         finding::{Code, Integrity},
+        os::SystemFault,
         progress::Progress,
     },
     error::Error,
-    input::member,
     jobs::{PlainWords, doctor::doctor, refuse_moment},
     recovery::diagnose::cluster,
 };
@@ -40,7 +40,8 @@ pub fn what_happened(
     for path in paths {
         inputs.extend(Listed::at(path, &options.reading, progress)?);
     }
-    let examined = examine_all(&inputs, options, progress)?;
+    let histories = inputs.iter().map(|input| InputHistory::read(&input.path, options, progress));
+    let examined = require_readable_input(histories.collect::<Result<_, _>>()?)?;
 
     let with_wal = examined.iter().filter(|input| input.covered.wal_end.is_some());
     let members = Vec::from_iter(with_wal.map(|input| input.covered.path.clone()));
@@ -50,36 +51,47 @@ pub fn what_happened(
     Ok(combine(&inputs, examined, comparison.as_ref(), options))
 }
 
-/// Like [`what_happened`], for a caller that already has the `diagnosis` of `paths`.
-pub(crate) fn what_happened_given(
-    diagnosis: &cluster::Answer,
-    paths: &[PathBuf],
-    reading: &member::Options,
-    progress: &dyn Progress,
-) -> Result<Answer, Error> {
-    let options = Options { reading: reading.clone(), ..Options::default() };
-    let inputs = Vec::from_iter(paths.iter().map(|path| Listed::alone(path)));
-    Ok(combine(&inputs, examine_all(&inputs, &options, progress)?, Some(diagnosis), &options))
+/// The events of one input, or the reason why they cannot be read.
+pub(crate) struct InputHistory {
+    path: PathBuf,
+    examined: Result<Examined, Error>,
 }
 
-fn examine_all(
-    inputs: &[Listed],
-    options: &Options,
-    progress: &dyn Progress,
-) -> Result<Vec<Examined>, Error> {
-    let (mut examined, mut errors) = (Vec::new(), Vec::new());
-    for Listed { path, .. } in inputs {
-        examined.push(examine(path, options, progress).unwrap_or_else(|error| {
-            let input = unreadable(path, error.cause().to_string());
-            errors.push(error);
-            input
-        }));
+impl InputHistory {
+    /// Reads the input at `path`. It only fails if the work was interrupted.
+    pub fn read(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
+        let examined = examine(path, options, progress);
         progress.go_on()?;
+        Ok(Self { path: path.to_owned(), examined })
     }
-    match errors.len() == inputs.len() {
-        true => errors.into_iter().next().map_or(Ok(examined), Err),
-        false => Ok(examined),
+
+    /// Fails if the disk has failed during the read, which says nothing about the input's events.
+    pub fn require_working_disk(self) -> Result<Self, Error> {
+        match self.examined {
+            Err(error) if SystemFault::of(&error) == Some(SystemFault::DiskError) => Err(error),
+            _ => Ok(self),
+        }
     }
+}
+
+/// Like [`what_happened`], for a caller that already has the `diagnosis` of the inputs.
+pub(crate) fn what_happened_given(
+    diagnosis: &cluster::Answer,
+    histories: Vec<InputHistory>,
+    options: &Options,
+) -> Result<Answer, Error> {
+    let inputs = Vec::from_iter(histories.iter().map(|history| Listed::alone(&history.path)));
+    Ok(combine(&inputs, require_readable_input(histories)?, Some(diagnosis), options))
+}
+
+/// Turns each input that cannot be read into an event. Fails if no input can be read.
+fn require_readable_input(histories: Vec<InputHistory>) -> Result<Vec<Examined>, Error> {
+    let has_readable_input = histories.iter().any(|history| history.examined.is_ok());
+    let examined = histories.into_iter().map(|InputHistory { path, examined }| match examined {
+        Err(error) if has_readable_input => Ok(unreadable(&path, error.cause().to_string())),
+        examined => examined,
+    });
+    examined.collect()
 }
 
 fn combine(
