@@ -4,7 +4,10 @@ use anyhow::Result;
 use etcdsnap_engine::{
     datadir::Kind,
     finding::counted,
-    jobs::compact::{Compacted, Options, compact},
+    jobs::{
+        StateRead,
+        compact::{Compacted, Options, compact},
+    },
 };
 
 use super::{Context, written::DRY_RUN};
@@ -43,7 +46,7 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
             "note: {number} is the name of the output file. To compact the history up to that revision, add --compaction {number}"
         ));
     }
-    if compacted.kind == Kind::Db || compacted.state.report.is_some() {
+    if compacted.kind == Kind::Db || is_member(&compacted.state) {
         warn_against_replacing(context, &compacted);
     }
 
@@ -80,6 +83,11 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
         Format::Fields => output::fields(&fields()),
         Format::Json => output::json(&compacted)?,
     }))
+}
+
+/// Returns whether the state is that of a member, with or without its WAL, and not a backup.
+fn is_member(state: &StateRead) -> bool {
+    state.db_alone || state.report.is_some() && !state.is_continuous()
 }
 
 /// Warns that the copy must not replace a member's db. etcd would open it, even with the checksum of

@@ -44,6 +44,22 @@ fn outputs_inside_the_input_are_refused() {
 }
 
 #[test]
+fn compact_warns_against_replacing_the_db_of_a_member_but_not_for_a_snapshot() {
+    let dir = unpack("clean-36");
+    let warns = |input: &str, flags: &[&str]| {
+        let (input, out) = (dir.path().join(input), dir.path().join("out.db"));
+        let ran = etcdsnap(&[&["compact", text(&input), text(&out), "--dry-run"], flags].concat());
+        let said = String::from_utf8_lossy(&ran.stderr);
+        assert!(ran.status.success(), "{said}");
+        said.contains("do not replace a member's db")
+    };
+    assert!(warns("data", &[]));
+    assert!(warns("data", &["--no-wal"]));
+    assert!(warns("data/member/snap/db", &[]));
+    assert!(!warns("snapshot.db", &[]));
+}
+
+#[test]
 fn compact_replaces_an_existing_file_and_writes_no_db_to_standard_output() {
     let dir = unpack("clean-36");
     let snapshot = dir.path().join("snapshot.db");
