@@ -549,8 +549,8 @@ fn useless_clients() -> Result<()> {
         "{memory} bytes of memory for {} clients",
         clients.len()
     );
-    // The useless clients keep their places for 10 seconds, which is longer than etcdctl waits by default.
-    let get = ["get", "", "--prefix", "--limit=1", "--dial-timeout=60s", "--command-timeout=60s"];
+    // If all places are taken, one is free after at most 20 seconds: 10 for the first byte, and 10 for the preface.
+    let get = ["get", "", "--prefix", "--limit=1", "--dial-timeout=25s", "--command-timeout=25s"];
     let ran = ask(Line::V36, &serving.url, &get)?;
     ensure!(ran.code == Some(0), "{ran}");
     for (number, mut client) in clients.into_iter().enumerate() {

@@ -117,7 +117,9 @@ fn breaks(dir: &Path) -> Result<()> {
         member,
         &desk,
         &format!(
-            "rm -r data; etcdsnap restore a --before {paused} --data-dir data --bump-revision 1000000000 --mark-compacted {flags} || test $? = 1"
+            "rm -r data; code=0
+            etcdsnap restore a --before {paused} --data-dir data --bump-revision 1000000000 --mark-compacted {flags} || code=$?
+            test $code = 1"
         ),
     )?;
     put(&member.gateway(), "new", "")?;

@@ -99,16 +99,16 @@ fn night(dir: &Path) -> Result<()> {
     archiver.stop()?;
     cluster.stop()?;
     member.sigterm()?;
-    // Only the WAL of the member still shows when the termination began.
-    let alone = "etcdsnap kube deleted data -n shop --clean --encryption-config encryption.json";
+    // Only the WAL of the member still shows the last version of an object, and when the termination began.
+    let deleted = "etcdsnap kube deleted data -n shop --clean --encryption-config encryption.json";
+    desk.expect(&format!("{deleted} configmap/recent"), 0, &["made: while-ending"])?;
+    let ran = desk.run(deleted)?;
+    let omitted = "deleted before the namespace started terminating: rolebindings.rbac.authorization.k8s.io/dev.";
+    ensure!(ran.stderr_text().contains(omitted), "{ran}");
     // An object from the backup is in no WAL entry, and etcd may have reused its page since the compaction.
-    let lacks_an_object = desk.run(alone)?.stderr_text().contains("only the name is known");
-    desk.expect(
-        alone,
-        i32::from(lacks_an_object),
-        &["deleted before the namespace started terminating: rolebindings.rbac.authorization.k8s.io/dev."],
-    )
-    .map(drop)
+    let lacks_an_object = ran.stdout_text().contains("found in: nowhere");
+    ensure!(ran.code == Some(lacks_an_object.into()), "{ran}");
+    Ok(())
 }
 
 /// Upgrades the release and rolls it back, with the commands of the `notes`.

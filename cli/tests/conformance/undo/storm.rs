@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use etcdsnap_engine::time::Time;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Archiver, caught_up, eventually, now};
 use crate::support::{
@@ -127,6 +127,7 @@ fn storm(line: Line, dir: &Path) -> Result<()> {
     ensure!(super::spans(&desk, "a")?.len() == 1 && !said.contains("a different HashKV"), "{said}");
     desk.ok("etcdsnap verify a")?;
     random.shuffle(&mut seen);
+    let mut moments_in_gaps = 0;
     for Seen { sent, content, hash } in &seen[..moments] {
         let revision = content.revision;
         desk.ok(&format!(
@@ -136,14 +137,19 @@ fn storm(line: Line, dir: &Path) -> Result<()> {
             .with_context(|| format!("revision {revision}"))?;
         ensure!(ours::hashkv(&dir.join("r"), 0, &[])? == *hash, "not {hash:?}");
         // A killed archiver may take so long to start again that the archive has a gap at that time.
-        let words = format!("hashkv a --before {sent}");
-        let in_gap =
-            desk.run(&format!("etcdsnap {words}"))?.stderr_text().contains("[archive-gap]");
-        let before = desk.json_with_code(&words, i32::from(in_gap))?;
+        let ran = desk.run(&format!("etcdsnap hashkv a --before {sent} -w json"))?;
+        let is_in_gap = ran.code == Some(1) && ran.stderr_text().contains("[archive-gap]");
+        ensure!(ran.code == Some(0) || is_in_gap, "{ran}");
+        moments_in_gaps += usize::from(is_in_gap);
+        let before: Value = serde_json::from_str(&ran.stdout_text())?;
         ensure!(
             int(&before["hashRevision"])? < revision,
             "{before} has the later revision {revision}"
         );
     }
+    ensure!(
+        moments_in_gaps < moments,
+        "the archiver ran most of the time, but every moment is in a gap"
+    );
     Ok(())
 }
